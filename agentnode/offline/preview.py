@@ -8,6 +8,7 @@ from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.replay.calls import Kind
+from agentnode.replay.default.changes.rounds import REPLAYS_AGAIN
 from agentnode.replay.dry_run import DryRun
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
@@ -45,6 +46,8 @@ def _judged(made: Attempt) -> Preview:
     run, outcome = made.run, made.outcome
     if made.obstacle:
         return Preview("undecided", made.obstacle)
+    if isinstance(outcome, Unhandled) and outcome.reason == REPLAYS_AGAIN:
+        return Preview("undecided", outcome.reason)
     if isinstance(outcome, Unhandled):
         return Preview("parked", outcome.reason, run.note_of())
     if run.may_park or (run.unrecorded and not run.is_suspended):

@@ -36,7 +36,7 @@ class Deploys:
     async def deploy(self, body, *settings, seconds=30, **options):
         """Replace the worker by one that runs `body(ctx, *settings)`, and let time pass. The first
         deploy submits the task."""
-        agent = Agent(**options)
+        agent = self.agent = Agent(**options)
 
         async def in_coroutine(ctx: Context):
             return await body(ctx, *settings)

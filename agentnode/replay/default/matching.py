@@ -69,6 +69,10 @@ class Knowledge:
     def is_same_function(self, slot: Slot, own: Hints) -> bool:
         return slot.address.hints.function == own.function
 
+    def is_per_round(self, identity: str, site: str) -> bool:
+        """Return whether a call may only have an entry with its own checkpoint."""
+        return False
+
     def is_recompiled(self, slot: Slot) -> bool:
         """Return whether another version of Python has recorded a call."""
         return False
@@ -84,7 +88,7 @@ class Matcher:
         is_of_another_branch: Callable[[Hints, str, bool], bool],
         knowledge: Knowledge,
     ) -> None:
-        self._knowledge, self._may_answer = knowledge, knowledge.may_answer
+        self._knowledge = knowledge
         self._history = history
         self._claim = claim
         self._is_of_another_branch = is_of_another_branch
@@ -121,6 +125,8 @@ class Matcher:
             for group in groups_of(earlier)[:-1]:
                 counts[group] += 1
         groups = groups_of(Address(*who, (), hints))
+        if self._knowledge.is_per_round(who[2], hints.site):
+            self._skip_other_rounds(groups, marks_in(hints.marks).checkpoint)
         address = Address(*who, tuple([counts[group] + 1 for group in groups]), hints)
         found, values = self._index.get((groups[0], address.counts[0]), ()), _values(hints)
         for slot in sorted(found, key=lambda one: _values(one.address.hints) != values):
@@ -141,6 +147,22 @@ class Matcher:
         request = Request(call, address, callers)
         return request if self._left[groups[-1]] and not call.named else self._new(request)
 
+    def _may_answer(self, slot: Slot, own: Hints) -> bool:
+        if self._knowledge.is_per_round(slot.address.identity, own.site):
+            recorded = slot.address.hints
+            if marks_in(recorded.marks).checkpoint != marks_in(own.marks).checkpoint:
+                return False
+        return self._knowledge.may_answer(slot, own)
+
+    def _skip_other_rounds(self, groups: Sequence[Hashable], checkpoint: str) -> None:
+        """Count the equal calls of the rounds that a resumed loop has skipped."""
+        counts, line = self._counts, groups[2]
+        while found := self._index.get((line, counts[line] + 1)):
+            if any(marks_in(one.address.hints.marks).checkpoint == checkpoint for one in found):
+                return
+            for group, count in zip(groups, found[0].address.counts, strict=True):
+                counts[group] = max(counts[group], count)
+
     def choose(self, request: Request) -> Slot:
         """Return the slot that the order of the calls selects, or a new one."""
         call, address, _ = request
@@ -153,7 +175,7 @@ class Matcher:
                 conflict = conflict or self._must_be_replayed(slot)
             elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
                 return self._adopt(slot, request)
-        if conflict:
+        if conflict and not self._knowledge.is_per_round(address.identity, address.hints.site):
             raise ReplayError(
                 f"{call} was recorded at another line of the same code, so the handler took a "
                 "different path than before. Read the time, random numbers and external data in "

@@ -24,7 +24,12 @@ from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import is_child
 from agentnode.replay.default.changes.guard import Guard
 from agentnode.replay.default.changes.parking import Change
-from agentnode.replay.default.changes.rounds import DROPPED_OUTPUT, STALE_ROUND, is_of_another_round
+from agentnode.replay.default.changes.rounds import (
+    DROPPED_OUTPUT,
+    REPLAYS_AGAIN,
+    STALE_ROUND,
+    is_of_another_round,
+)
 from agentnode.replay.default.failed_children import handled_children, unhandled_failures
 from agentnode.replay.default.hints import Describer
 from agentnode.replay.default.marking import Marker
@@ -32,6 +37,7 @@ from agentnode.replay.default.matching import Knowledge, Matcher, Request
 from agentnode.replay.default.reused_keys import ReusedKeys
 from agentnode.replay.history import BACKOFF_KEY, History, failure_id
 from agentnode.replay.marks import Hints, marks_in
+from agentnode.replay.outcomes import lost_fields
 from agentnode.replay.run import Expired, Run
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import WAITS_LEVEL, Slot, shortened
@@ -88,6 +94,8 @@ class DefaultRun(Run):
     async def _parking(self, outcome: Outcome) -> Unhandled | None:
         has_result = isinstance(outcome, Done | Restarted) and not self.is_suspended
         if self.guard is not None and (why := await self.guard.finish(has_result)):
+            if why == REPLAYS_AGAIN:
+                return Unhandled(why, delay_ms=1)
             return Unhandled(bounded(why), changed=True)
         if self._fatal is None and not self.is_suspended:
             self._fatal = self.raised.lost_type(self._escaped, self.history)
@@ -264,7 +272,10 @@ class DefaultRun(Run):
         return asides.recorded_changes(self, call, slot, entry)
 
     def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
-        return []
+        """A field may be removed, but not renamed."""
+        if self.guard is None or self.guard.past.deploys.may_have_unknown_keys:
+            return []
+        return lost_fields(outcome, returns, only_renamed=True)
 
     def describes_key_read(self, step: Scope) -> bool:
         outermost = step

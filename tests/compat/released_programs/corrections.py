@@ -28,10 +28,6 @@ _STOPPED = {
         "token_in_background_child",
         "token_in_last_child",
     ),
-    "a resumed loop matches an entry of an earlier round": (
-        "checkpoint_loop_with_constant_board_write",
-        "checkpoint_loop_with_constant_step",
-    ),
     "one key names different effects": (
         "effect_alerts_about_first_failure_only",
         "same_effect_twice_with_new_token",

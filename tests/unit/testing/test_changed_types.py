@@ -9,6 +9,8 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from agentnode import Agent, Context, InvalidMessageError, PermanentError, Registry, Retry
 from agentnode.offline.keeping import keep
+from agentnode.replay import outcomes
+from agentnode.replay.default import marking
 from coord.client import TaskFailedError, TaskState
 from tests.support.deployments import checked_cluster
 from tests.support.deploys import Deploys
@@ -479,6 +481,58 @@ async def test_a_sleeping_run_is_parked_by_every_worker(cluster, call):
     assert "cannot read a recorded outcome" in await run.parked()
     await run.release(call, Old, "sleep")
     assert await run.result() == 5
+
+
+@pytest.mark.parametrize("call", [step, effect, in_thread])
+async def test_a_renamed_field_of_an_outcome_is_not_read_as_its_default(cluster, call):
+    run = Outcomes(cluster)
+    await run.release(call, Old)
+    await run.release(call, Renamed)
+    assert await verdicts(cluster.client, run.agent) == {"parked": 1}
+    await run.signal()
+    assert "would drop the field 'credit' of the outcome of" in await run.parked()
+    await run.release(call, Aliased)
+    assert (await run.result(), run.calls) == (5, ["make"])
+
+
+async def test_an_operator_drops_the_field_of_an_outcome(cluster):
+    run = Outcomes(cluster)
+    await run.release(step, Old)
+    await run.release(step, Renamed)
+    await run.signal()
+    await run.resolve(keep=True)
+    assert (await run.result(), run.calls) == (0, ["make"])
+
+
+async def test_a_field_of_an_outcome_may_be_removed(cluster):
+    class Both(Renamed):
+        credit: int = 0
+
+    run = Outcomes(cluster)
+    await run.release(step, Both)
+    await run.release(step, Renamed)
+    await run.signal()
+    assert await run.result() == 5
+
+
+@pytest.mark.parametrize("is_older_worker", [False, True])
+async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_worker):
+    def fetch() -> Renamed:
+        return {"request_id": "r1"}
+
+    async def body(ctx):
+        found = await ctx.step(fetch)
+        await ctx.wait("approved")
+        return found.balance
+
+    run = Deploys(cluster)
+    with pytest.MonkeyPatch.context() as patch:
+        if is_older_worker:
+            patch.setattr(outcomes, "without_dropped", lambda _, data: data)
+            patch.setattr(marking, "PROGRAM_STAMP", "_")
+        await run.deploy(body)
+    await run.signal()
+    assert await run.result() == 0
 
 
 async def test_a_validator_that_crashes_on_an_outcome_parks_the_run(cluster):

@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, ApprovalRejectedError, Context
 from tests.support.deploys import Deploys
+from tests.support.offline import verdicts
 
 
 @pytest.fixture
@@ -230,3 +231,91 @@ async def test_the_worker_warns_about_output_and_charges_that_a_checkpoint_loses
     await (await pages.submit()).result()
     assert "charges outside a step" in warnings()[0]
     assert "durable output" in warnings()[1]
+
+
+# ---- an equal call in every round
+
+
+def read_settings_of(app):
+    def read_settings():
+        app.calls.append("settings")
+        return app.settings.pop(0)
+
+    return read_settings
+
+
+async def equal_step(ctx, app):
+    for page in range(ctx.checkpoint_json(0), 3):
+        await ctx.step(read_settings_of(app))
+        await ctx.step(app.pay, page)
+        await ctx.sleep(1_000, key=f"within {page}")
+        ctx.save_checkpoint(page + 1)
+
+
+def equal_step_in_a_thread(ctx, app):
+    for page in range(ctx.checkpoint_json(0), 3):
+        ctx.step(read_settings_of(app))
+        ctx.step(app.pay, page)
+        ctx.save_checkpoint(page + 1)
+        ctx.sleep(1_000, key=f"after {page}")
+
+
+@pytest.mark.parametrize("body", [equal_step, equal_step_in_a_thread])
+async def test_a_resumed_loop_runs_an_equal_step_once_in_each_round(app, body):
+    app.settings = [100, 100, 100]
+    await app.deploy(body, app)
+    await app.result()
+    assert app.calls == [call for page in range(3) for call in ("settings", f"pay {page}")]
+    assert (await app.task.info()).attempt == 1
+
+
+async def test_an_equal_step_with_another_outcome_parks_a_resumed_loop(app):
+    app.settings = [100, 50]
+    await app.deploy(equal_step_in_a_thread, app)
+    assert "key that includes the round" in await app.parked()
+    await app.deploy(equal_step_in_a_thread, app)
+    assert await app.parked()
+    assert app.calls == ["settings", "pay 0", "settings"]
+
+
+async def test_check_does_not_report_such_a_loop_as_parked(app):
+    async def body(ctx):
+        for page in range(ctx.checkpoint_json(0), 2):
+            await ctx.step(app.log, "round")
+            await ctx.step(app.pay, page)
+            ctx.save_checkpoint(page + 1)
+            await ctx.wait("approved", key=f"go {page}")
+
+    await app.deploy(body)
+    assert await verdicts(app.cluster.client, app.agent) == {"undecided": 1}
+
+
+async def test_a_resumed_loop_writes_the_board_again(app):
+    async def body(ctx):
+        board = ctx.board.named("status")
+        for page in range(ctx.checkpoint_json(0), 3):
+            await board.set("phase", "copying")
+            await ctx.wait("go", key=f"go {page}")
+            await board.set("phase", "idle")
+            ctx.save_checkpoint(page + 1)
+            await ctx.sleep(1_000, key=f"rest {page}")
+
+    await app.deploy(body)
+    for _ in range(3):
+        assert await app.cluster.client.boards.named("status").get("phase") == "copying"
+        await app.signal("go")
+    await app.result()
+    assert await app.cluster.client.boards.named("status").get("phase") == "idle"
+
+
+async def test_a_loop_that_starts_at_the_top_does_not_repeat_an_equal_step(app):
+    async def body(ctx):
+        done = ctx.checkpoint_json(0)
+        for page in range(3):
+            await ctx.step(app.log, "round")
+            await ctx.sleep(1_000, key=f"rest {page}")
+            ctx.save_checkpoint(max(done, page + 1))
+
+    await app.deploy(body)
+    await app.result()
+    assert app.calls == ["log round"] * 3

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from agentnode.replay.default import stamps
 from agentnode.replay.default.program import Program
-from agentnode.replay.marks import Hints, marks_in
+from agentnode.replay.marks import PROGRAM_STAMP, Hints, marks_in
 
 Deploy = tuple[str, str]
 """The marks `source` and `code`. Release 0.3.0 wrote neither, and 0.4.0 only the first."""
@@ -19,6 +19,7 @@ class Deploys:
         self._running, self._program = running, program
         self._by_call: dict[str, Deploy] = {}
         self._stamps: dict[Deploy, str] = {}
+        self._of_older_workers: set[Deploy] = set()
         self._sites: dict[Deploy, set[str]] = defaultdict(set)
         self._recompiled: dict[Deploy, bool] = {}
 
@@ -28,7 +29,16 @@ class Deploys:
         if marks.source:
             self._by_call[call] = deploy = marks.source, marks.code
             self._stamps[deploy] = marks.program_stamp or self._stamps.get(deploy, "")
+            if PROGRAM_STAMP not in marks.flags:
+                self._of_older_workers.add(deploy)
         self._sites[self._by_call.setdefault(call, inherited)].add(hints.site)
+
+    @property
+    def may_have_unknown_keys(self) -> bool:
+        """True if a worker before release 0.6.0 has run this very file. It recorded a dict in place
+        of a model with all its keys, so an unknown key is no sign of a renamed field."""
+        files = {source for source, _ in self._of_older_workers}
+        return self._running[0] in files or not self._stamps
 
     def of(self, call: str) -> Deploy:
         return self._by_call.get(call, ("", ""))

@@ -13,7 +13,7 @@ import math
 from collections import deque
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
@@ -31,7 +31,7 @@ from agentnode.replay.default.changes.outlook import Outlook
 from agentnode.replay.default.changes.parking import Change
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.readings import Readings
-from agentnode.replay.default.changes.rounds import Rounds
+from agentnode.replay.default.changes.rounds import REPLAYS_AGAIN, Rounds
 from agentnode.replay.default.changes.verifier import Role, Verdict, Verifier
 from agentnode.replay.default.marking import Marker
 from agentnode.replay.history import PATH_KEY, Aside, History
@@ -41,6 +41,12 @@ from agentnode.replay.order import Order
 from agentnode.replay.slots import Slot
 from coord.client.journal_types import PARKED_KEY
 from coord.common import clock
+
+_ANSWERED: Final = (
+    "the retry repeats {call}, although the handler has answered its failure with {effect}. If that"
+    " effect was a refund or a fallback, both now take place. With Agent(strict=True), an answered"
+    " failure is final"
+)
 
 
 class _Run(Protocol):
@@ -72,10 +78,10 @@ class Guard:
         own = (one for one in past.facts.values() if not one.marks.scope)
         self._verifier = Verifier[Fact, Visit](own)
         self._others = Others(run, past)
-        self.readings = Readings(
-            past, self._comparison, run.history, marker.program, run.held.claim.attempt
-        )
         self.rounds = Rounds(past)
+        self.readings = Readings(
+            past, self._comparison, self.rounds, run.history, marker.program, run.held.claim.attempt
+        )
         self.change: Change | None = None
         self._skipping: list[Visit] = []  # the new steps that have skipped records
         self._loops: dict[object, Visit] = {}  # the first of them in each loop
@@ -109,6 +115,9 @@ class Guard:
             fact.is_reached = True
             if others := self.readings.took(visit, fact):
                 self._note_skipped(visit, others)
+        is_repeated = visit.recorded_at == math.inf and slot.scope in self._run.history.failed_under
+        if is_repeated and (effect := self.past.answer_to(slot.scope)):
+            self._run.warn_once("answered failure", _ANSWERED.format(call=call, effect=effect))
         if self._unsaved is not None and not self._is_behind():
             self._run.held.report(checkpoint=self._unsaved)
             self._unsaved = None
@@ -391,6 +400,8 @@ class Guard:
             await self._check_basis(visit, self.past.commitments.get(visit.slot.scope, 0))
         elif outcome is not None and not visit.rivals:
             self.readings.ran(visit, outcome)
+            if change := self.rounds.ran(visit, outcome):
+                await self._park(visit, change)
         if not visit.rivals:
             return
         rivals, visit.rivals = visit.rivals, []
@@ -565,7 +576,7 @@ class Guard:
         return parking.replaced_steps(calls, skipped)
 
     async def finish(self, has_result: bool) -> str:
-        """Return why the run is parked, or "". A result is a commitment too."""
+        """Return why the run is parked, `REPLAYS_AGAIN`, or "". A result is a commitment too."""
         if self.change is None and has_result:
             if found := self._verifier.skipped(self._last_binding(), lambda _: True):
                 self.change = self._replaced_steps(found)
@@ -575,6 +586,10 @@ class Guard:
         if self.change is None:
             return ""
         run = self._run
+        if self.change.per_round:
+            with contextlib.suppress(Exception):  # without the note, it would only stop here again
+                await self._write(self._next_path_key(), {"per_round": self.change.per_round})
+                return REPLAYS_AGAIN
         note = parking.note_of(self.change, self.past, run.history, run.marker.source)
         if self.past.parked is None or json.loads(self.past.parked.outcome) != note:
             with contextlib.suppress(Exception):  # the run is parked even if its journal is full
@@ -587,10 +602,13 @@ class Guard:
         await self._run.park(visit.origin)
 
     async def _note(self, **changes: Any) -> None:
-        key = f"{PATH_KEY}{self._run.held.claim.fencing_token};{next(self._notes)}"
+        key = self._next_path_key()
         with contextlib.suppress(PermanentError):  # the call reports a full journal itself
             await self._write(key, {name: one for name, one in changes.items() if one})
         self._run.check()
+
+    def _next_path_key(self) -> str:
+        return f"{PATH_KEY}{self._run.held.claim.fencing_token};{next(self._notes)}"
 
     async def _write(self, key: str, content: dict[str, Any]) -> None:
         item = JournalWrite(JournalState.STEP, key, json.dumps(content).encode())

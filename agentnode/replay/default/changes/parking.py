@@ -46,6 +46,7 @@ class Change(NamedTuple):
     calls: Sequence[tuple[Visit, Fact | None]]
     allows: Visit | None = None  # --keep lets the calls from its line run
     skips: Sequence[Fact] = ()  # --keep lets the run end without these actions
+    per_round: Sequence[str] = ()  # the run replays again instead of parking: see `Rounds`
 
 
 def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: str) -> Change:

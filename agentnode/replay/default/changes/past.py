@@ -40,7 +40,7 @@ from agentnode.replay.marks import (
     checkpoint_mark,
     marks_in,
 )
-from agentnode.replay.slots import Note, Slot, address_in, shortened
+from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
@@ -70,6 +70,7 @@ class Past:
         self.inserted: set[str] = set()  # their positions do not show their places in the code
         self.kept: dict[str, str] = {}  # changed calls, and the calls whose outcomes they get
         self.on_path: set[str] = set()
+        self.per_round: set[str] = set()  # see `Rounds`
         self.parked: JournalEntry | None = None  # the note that awaits an operator
         self.keeps: list[dict[str, Any]] = []  # the notes that an operator has answered with keep
         self._waited_at = 0  # the position of the unnamed wait
@@ -124,6 +125,25 @@ class Past:
         if self.deploys.is_edited(slot.scope) or (found and self._history.is_abandoned(found[0])):
             return False
         return _circumstances(recorded) == _circumstances(own)
+
+    def answer_to(self, call: str) -> Fact | None:
+        """Return an effect with which a failed attempt reacted to the last failure of a call."""
+        entry, address = self._last_failures.get(call, (None, None))
+        if entry is None or address is None:
+            return None
+        for fact in self._effects:
+            is_later = entry.number < fact.position < self._history.last_failed_attempt
+            if is_later and (fact.hints.cleanup or fact.hints.branch in ("", address.hints.branch)):
+                return fact
+        return None
+
+    @cached_property
+    def _last_failures(self) -> dict[str, tuple[JournalEntry, Address | None]]:
+        return {call: (entry, at) for entry, call, at, note in self.calls if note is Note.FAILED}
+
+    @cached_property
+    def _effects(self) -> list[Fact]:
+        return [fact for fact in self.facts.values() if fact.role is Role.EFFECT]
 
     def skip_to_checkpoint(self) -> None:
         """Stop expecting the calls that the handler may skip, now that it knows its checkpoint:
@@ -200,6 +220,7 @@ class Past:
                     self.on_path.update(note.get("on", ()))
                 self._waited_at = note.get("waited", self._waited_at)
                 self.kept.update(note.get("kept", {}))
+                self.per_round.update(note.get("per_round", ()))
             elif key.startswith(PARKED_KEY) and entry.fencing_token >= self.first_token:
                 self.parked = entry
             elif key.startswith(RESOLVED_KEY) and self.parked is not None:

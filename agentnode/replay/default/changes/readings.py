@@ -18,6 +18,7 @@ from agentnode.replay.default.changes.facts import Fact
 from agentnode.replay.default.changes.outlook import Outlook
 from agentnode.replay.default.changes.parking import Change
 from agentnode.replay.default.changes.past import Past
+from agentnode.replay.default.changes.rounds import Rounds
 from agentnode.replay.default.changes.verifier import Likeness, Match, Role, Verdict
 from agentnode.replay.default.hints import is_same_lambda
 from agentnode.replay.default.matching import Knowledge
@@ -35,11 +36,12 @@ class Readings(Knowledge):
         self,
         past: Past,
         comparison: Comparison,
+        rounds: Rounds,
         history: History,
         program: Program | None,
         attempt: int,
     ) -> None:
-        self._attempt = attempt
+        self._attempt, self._rounds = attempt, rounds
         self._reads_attempt = program is not None and "attempt" in program.whole.names
         self._past, self._comparison, self._history = past, comparison, history
         self._bodies = set() if program is None else program.whole.behaviors
@@ -69,6 +71,9 @@ class Readings(Knowledge):
 
     def is_same_function(self, slot: Slot, own: Hints) -> bool:
         return self._past.is_same_function(slot, own)
+
+    def is_per_round(self, identity: str, site: str) -> bool:
+        return self._rounds.is_per_round(identity, site)
 
     def is_recompiled(self, slot: Slot) -> bool:
         return self._past.deploys.is_recompiled(slot.scope)
