@@ -334,7 +334,7 @@ class DefaultRun(Run):
         guard.change = guard.change or Change(reason + rerun, fact, [])
 
     def is_kept(self, reason: str) -> bool:
-        keeps = () if self.guard is None else self.guard.past.keeps
+        keeps = (self.guard or Guard(self, ())).past.keeps
         return any(note["reason"] == reason for note in keeps)
 
     def was_parked(self, reason: str) -> bool:
