@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
+import marshal
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from operator import is_
@@ -39,6 +40,7 @@ class Watch:
         self._call, self._application, self._report = call, application, report
         self._is_alone = is_alone
         self._before: Data = call.data if is_alone else self._read()
+        self._images = {name: _image_of(one) for name, one in self._before.values.items()}
         self._holders = [] if is_alone else _holders_of(call, self._before, Reader(application))
         self._contents = gc.get_referents(*self._holders)
         self._is_author = True  # unless its coroutine is watched, any change is its own
@@ -69,17 +71,32 @@ class Watch:
         """Report a change that the call has made."""
         if not self._is_author:
             return ()
-        before = dict(zip(self._before.values, self._before.checksums, strict=True))
-        before.pop(FUNCTION, None)
+        call, old, reader = self._call, self._before, Reader(self._application)
+        values = reader.values_of(call.function, call.args, call.kwargs)
+        same = {FUNCTION}
+        for name, value in values.items():
+            if (image := self._images.get(name)) is not None and image == _image_of(value):
+                same.add(name)
+        if len(same) > len(values) and same.issuperset(old.values):
+            return ()
         try:
-            data = self._read()
+            data = reader.read({name: one for name, one in values.items() if name not in same})
         except UnusableError:
-            return self._report(self._call, slot, "its data")
+            return self._report(call, slot, "its data")
+        before = dict(zip(old.values, old.checksums, strict=True))
         now = dict(zip(data.values, data.checksums, strict=True))
         for name in before | now:
-            if before.get(name) != now.get(name):
-                return self._report(self._call, slot, described(self._call, name))
+            if name not in same and before.get(name) != now.get(name):
+                return self._report(call, slot, described(call, name))
         return ()
+
+
+def _image_of(value: object) -> bytes | None:
+    """Return a copy of built-in data to compare, which is much cheaper than a digest."""
+    try:
+        return marshal.dumps(value, 2)  # later versions depend on reference counts
+    except ValueError:
+        return None
 
 
 def described(call: Call, name: str) -> str:

@@ -140,7 +140,7 @@ class Reader:
         return found
 
     def _bound(self, owner: Any) -> dict[str, Any]:
-        if isinstance(owner, (type, *_BY_TEXT, *_CONTAINERS)) or self.is_library(type(owner)):
+        if _is_value(type(owner)) or self.is_library(type(owner)):
             return {OWNER: owner}
         attributes = sorted(self._attributes(owner).items())
         return {OWNER: type(owner).__name__} | {ATTRIBUTE + name: one for name, one in attributes}
@@ -167,8 +167,12 @@ class Reader:
                 text = encode_basestring_ascii(value)
             elif kind is int:
                 text = hex(value)
+            elif kind is float or kind is bool:
+                text = repr(value)
+            elif value is None:
+                text = "null"
             else:
-                text, is_mutable = self._text(value), is_mutable or value is not None
+                text, is_mutable = self._text(value), True
             if text != "null" or name[0] == "#":
                 texts.append(f"{name}={text}".encode())
                 kept[name] = value
@@ -176,7 +180,7 @@ class Reader:
         parts, bits = 0, _PART_BITS // (min(len(texts), _NAMED_PARTS) or 1)
         for checksum in checksums[_NAMED_PARTS - 1 :: -1]:
             parts = parts << bits | checksum & (1 << bits) - 1
-        whole = hashlib.sha256(b"\0".join(texts)).hexdigest()[:_WHOLE_DIGITS]
+        whole = hashlib.blake2b(b"\0".join(texts), digest_size=_WHOLE_DIGITS // 2).hexdigest()
         return Data(f"{whole}{parts:06x}", kept, checksums, is_mutable)
 
     def is_library(self, kind: type) -> bool:
@@ -280,6 +284,12 @@ class Reader:
         if self._is_complete:
             raise OpaqueError(kind.__name__)
         return None
+
+
+@lru_cache(1_024)
+def _is_value(kind: type) -> bool:
+    """Return whether an object counts as a whole, and not by its attributes."""
+    return issubclass(kind, (type, *_BY_TEXT, *_CONTAINERS))
 
 
 def _attributes_of(value: Any) -> dict[str, Any]:

@@ -60,8 +60,8 @@ class Identities:
             function, args = args[0], args[1:]
         name = name_of(function) if key is None else check_key(key)
         module = str(getattr(inner_function(function), "__module__", ""))
-        returns = return_type(function, name)
-        call = Call(Kind.STEP, name, True, returns, function, args, kwargs, False, in_thread)
+        fields = return_type(function, name), function, args, kwargs, False, in_thread
+        call = Call(Kind.STEP, name, True, *fields)
         if key is not None and module.startswith(_ADAPTERS):
             return call  # an adapter checks its own steps
         is_own = module.startswith("agentnode.") and "<" in getattr(function, "__qualname__", "")
@@ -71,7 +71,7 @@ class Identities:
             data = self._data(call._replace(args=(), kwargs=args[0]), is_complete=True)
         else:
             data = self._data(call, is_complete=is_own)
-        return _named_after(call, name, data, inside)
+        return Call(Kind.STEP, _identity(name, data, inside), False, *fields, data=data)
 
     def other(self, call: Call) -> Call:
         """Return the final form of an effect or a wait."""
@@ -83,9 +83,9 @@ class Identities:
             return call._replace(data=self._data(call, {FUNCTION: name_of(call.function)}))
         if call.duration_ms is not None:
             data = Reader("").read({"duration_ms": call.duration_ms})
-            return _named_after(call, call.identity if call.named else SLEEP, data, "")
+            return _named_after(call, call.identity if call.named else SLEEP, data)
         if call.named and is_decision(call.args):
-            return _named_after(call, call.identity, Reader("").read({"signals": call.args}), "")
+            return _named_after(call, call.identity, Reader("").read({"signals": call.args}))
         return call
 
     def _data(
@@ -118,11 +118,14 @@ class Identities:
             )
 
 
-def _named_after(call: Call, name: str, data: Data, inside: str) -> Call:
+def _named_after(call: Call, name: str, data: Data) -> Call:
+    return call._replace(identity=_identity(name, data, ""), named=False, data=data)
+
+
+def _identity(name: str, data: Data, inside: str) -> str:
     if len(name) > _MAX_NAME_CHARS:
         name = name[: _MAX_NAME_CHARS - 12] + digest(name, 12)
-    identity = f"{name}:{within(inside, data.digest) if inside else data.digest}"
-    return call._replace(identity=identity, named=False, data=data)
+    return f"{name}:{within(inside, data.digest) if inside else data.digest}"
 
 
 def code_of(call: Call) -> object:

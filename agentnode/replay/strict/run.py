@@ -83,7 +83,7 @@ class StrictRun(Run):
         self._counts = Counts(self.history)
         self._answers = Answers()
         self._visits: dict[Slot, Visit] = {}
-        self._last_observed: dict[str, str] = {}  # by scope
+        self._last_observed: dict[str, Slot] = {}  # by scope
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
         self._cancellations: dict[Slot, dict[str, Any]] = {}
         self._stalled: Record | None = None
@@ -260,11 +260,9 @@ class StrictRun(Run):
         state = call.data.digest if call.kind is Kind.EFFECT else ""
         hints = _hints(caller.began_at, caller.hint, state, is_answer, scope)
         slot = self._counts.slot_of(call, hints)
-        name, data = name_and_data(slot.address)
         visit = Visit(
-            id=id_of(slot.address, slot.address.counts[-1]),
-            name=f"{call.kind} {name}",
-            data=data if call.data is not None and call.data.values else "",
+            id="",  # only a judge needs these
+            name="",
             branch=caller.hint,
             call=call,
             slot=slot,
@@ -272,7 +270,7 @@ class StrictRun(Run):
             caller=caller,
             task=None if self.in_threads else asyncio.current_task(),
             scope=scope,
-            began_after=self._last_observed.get(scope, ""),
+            began_after=self._last_observed.get(scope),
         )
         if self.gate.past.records:
             self._match(visit)
@@ -283,6 +281,9 @@ class StrictRun(Run):
 
     def _match(self, visit: Visit) -> None:
         call, slot, past = visit.call, visit.slot, self.gate.past
+        name, data = name_and_data(slot.address)
+        visit.id, visit.name = id_of(slot.address, slot.address.counts[-1]), f"{call.kind} {name}"
+        visit.data = data if call.data is not None and call.data.values else ""
         if slot in past.repeats:
             self._repeating.setdefault(visit.caller, past.repeats[slot])
         if self._repeating:
@@ -307,7 +308,8 @@ class StrictRun(Run):
             return failed.alias or failed.scope
         if outer is None:
             return ""
-        own = f"{visit.name}:{call.data.digest}#{visit.slot.address.counts[-1]}"
+        address = visit.slot.address
+        own = f"{name_and_data(address)[0]}:{call.data.digest}#{address.counts[-1]}"
         return f"{outer.slot.alias or outer.slot.scope}/{own}"
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
@@ -384,8 +386,8 @@ class StrictRun(Run):
         self.branches.events += 1
         is_shared = visit.call.named and visit.slot.address.counts[-1] > 1 and not visit.record
         if not (is_shared or (visit.record and visit.record.standing is Standing.FREE)):
-            self._last_observed[visit.scope] = visit.slot.scope
-        if self.is_recording:
+            self._last_observed[visit.scope] = visit.slot
+        if visit.judge is not None and self.is_recording:
             self.gate.leave(visit)
 
     def is_behind(self) -> bool:
@@ -453,8 +455,9 @@ class StrictRun(Run):
     ) -> None:
         """A cancellation is an outcome too. A timeout that fires while earlier outcomes remain
         shows that this replay is slower than the run was."""
-        last = self._last_observed.get(visit.scope, "")
-        self._cancellations[visit.slot] = {"after": last, "began_after": visit.began_after == last}
+        last = self._last_observed.get(visit.scope)
+        after, began_after = "" if last is None else last.scope, visit.began_after is last
+        self._cancellations[visit.slot] = {"after": after, "began_after": began_after}
         self.branches.events += 1
         self._failure_of(visit).event = self.branches.events
         if (judge := visit.judge) is None or not judge.is_behind:
