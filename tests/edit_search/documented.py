@@ -66,6 +66,8 @@ class Outbox:
 outbox = Outbox()
 async def send_mail(address: str) -> str:
     return world.mail(address)
+class os:
+    environ = {{"TRANSLATOR_KEY": "secret"}}
 """,
     "testing-faults": """
 class bank:

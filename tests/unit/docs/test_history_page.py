@@ -30,7 +30,8 @@ async def test_the_guide() -> None:
         with pytest.raises(CommandError, match="is in the history: add --history"):
             await shell.run("coord task get $task")
         found = json.loads(await shell.run("coord task get $task --history -o json"))
-        assert (found["input"], len(found["attempts"]), len(found["steps"])) == ('"printer"', 2, 1)
+        assert (found["input"], len(found["attempts"])) == ('"printer"', 2)
+        assert found["steps"][-1]["input"] == {"prompt": "printer"}
         listed = json.loads(await shell.run("coord history list --state completed -o json"))
         with pytest.raises(CommandError, match="needs a unit"):
             await shell.run("coord history list --since 30")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import sys
 
 import pytest
@@ -53,7 +54,7 @@ async def test_an_edited_prompt_is_shown_and_predicted(tmp_path, monkeypatch):
         (tmp_path / "app.py").write_text(source.replace("brief", "friendly"), "utf-8")
         for command, shown in (replay, "Difference:"), (PAGE.block("agentnode check"), "Checked"):
             await shell.run(command)
-            assert PAGE.block(shown) in ends[-1][0]
+            assert re.search(".*".join(map(re.escape, PAGE.block(shown).split("..."))), ends[-1][0])
             assert ends[-1][1] == 1
         await agentnode("check", "app.py", "-o", "json")
         assert json.loads(ends[-1][0])["causes"][0]["task_ids"] == [shell.variables["task"]]
