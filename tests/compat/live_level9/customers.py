@@ -112,12 +112,18 @@ async def come_back(run: Run) -> None:
 
 
 async def check_costs(client: Client) -> None:
-    """The budgets and the reports have exactly the calls that the model has answered."""
+    """The budgets and the reports have exactly the calls that the model has answered. From
+    0.5.0 on, they also have an estimate for each request that the old worker has left open."""
     for tenant, kind in (("ada", "chat"), ("bob", "task")):
         lines = ledger.read().elements()
         calls = sum(one.startswith("model ") and f" {kind}-" in one for one in lines)
         spent = (await client.limits.get_key(BUDGET, tenant)).spent
         cost = (await client.history.cost(queue="assistants", labels={"tenant": tenant})).total
-        found = (spent, cost.calls, cost.input_tokens, cost.nano_usd)
+        unknown, estimated = getattr(cost, "unknown_calls", 0), getattr(cost, "estimated_tokens", 0)
+        held = [
+            run for run in RUNS if (run.kind, run.point, run.until) == (kind, "model", REPLACED)
+        ]
+        assert unknown <= len(held), cost
+        found = (spent - estimated, cost.calls - unknown, cost.input_tokens, cost.nano_usd)
         each = (USAGE["total_tokens"], 1, USAGE["prompt_tokens"], NANO_USD_PER_CALL)
         assert found == tuple(calls * one for one in each), (tenant, calls, spent, cost)

@@ -164,7 +164,8 @@ async def bulk_recovery(client: Client, moment: str) -> AsyncIterator[None]:
     await client.workflows.wait(f"restock-{moment}", wait_ms=WAIT_MS)
     scopes = (TaskFilter(error=f"until {moment}"), WorkflowFilter(ids=[f"restock-{moment}"]))
     plans = [await client.bulk.count(BulkAction.RETRY, one) for one in scopes]
-    assert [one.count for one in plans] == [2, 1], plans
+    leaves_child_to_parent = (await client.cluster.level()).level >= 10
+    assert [one.count for one in plans] == [1 if leaves_child_to_parent else 2, 1], plans
     yield
     for now in (MIXED, UPGRADED, REPLACED):
         if now == moment:
