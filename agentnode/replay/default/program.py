@@ -107,7 +107,14 @@ class Program:
         frames = [frame for site in sites for frame in frames_of(site)]
         layouts, positions = {one for one, _ in frames}, {one for _, one in frames}
         is_known = any(one.layout in layouts for one in codes)
-        return not is_known and any(one.positions & positions for one in codes)
+        if is_known or not any(one.positions & positions for one in codes):
+            return False
+        # Another handler of the file may have recorded them, with calls at the same positions.
+        return not any(
+            one.layout == layout and position in one.positions
+            for one in _functions_in(self._text)
+            for layout, position in frames
+        )
 
     @property
     def _code(self) -> CodeType | None:
@@ -116,6 +123,18 @@ class Program:
     def _used(self, reach: Reach, dump: Callable[[ast.AST], str]) -> list[str]:
         line = self._code.co_firstlineno if self._code else 0
         return _used_definitions(self._text, reach.names, line, dump)
+
+
+@functools.lru_cache(16)
+def _functions_in(text: str) -> list[Code]:
+    """Return all functions of a file, as this version of Python compiles them."""
+    try:
+        found = [compile(text.encode("latin-1", "replace"), "", "exec", dont_inherit=True)]
+    except (SyntaxError, ValueError):  # a notebook's cell need not be a valid module
+        return []
+    for code in found:
+        found += [one for one in code.co_consts if type(one) is CodeType]
+    return [Code(one, "") for one in found]
 
 
 class Reach:
