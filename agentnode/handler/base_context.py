@@ -223,6 +223,8 @@ class BaseContext:
         """
         self._check_process()
         self.check_cancelled()
+        if (step := current_step()) is not None:
+            step.has_emitted = True
         if self._run.output is None:
             self._services.output.emit(self._held.claim, chunk)
         else:

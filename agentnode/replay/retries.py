@@ -2,7 +2,8 @@
 
 All tries are one call, so they share its idempotency key, and the rules of replay see only its last
 outcome. Each failed try leaves an aside with the time of the next one. A long backoff is a wait
-under a key that no rule reads, so the task can suspend during it."""
+under a key that no rule reads, so the task can suspend during it. So is any backoff after a try
+that has emitted output, because only a new run of the handler can replace those chunks."""
 
 from __future__ import annotations
 
@@ -38,6 +39,7 @@ from coord.common.task_options.table import OPTIONS
 
 RETRYING_LEVEL: Final = 11
 _SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
+_AFTER_OUTPUT_MS: Final = 1_000  # the least backoff, since a wait that is due does not suspend
 _FIELDS: Final = (
     *("max_attempts", "backoff_initial_ms", "backoff_multiplier_permille"),
     *("backoff_max_ms", "retry_jitter_permille"),
@@ -148,6 +150,7 @@ class Tries:
         self._name = f"{slot.address.kind} {slot.address.label}"
         self._subject = f"{self._name} after entry {since}"
         self.count, self._due_ms, self._pause_ms, self._error = 0, 0.0, 0.0, ""
+        self._has_emitted = False  # the last try, in this run
         while found := history.asides.get(aside_key(self._subject, "try", self.count + 1)):
             self.count, self._due_ms = self.count + 1, json.loads(found.outcome)["next_at_ms"]
 
@@ -168,6 +171,9 @@ class Tries:
         self.count += 1
         after_ms = meaning.retry_after_ms
         pause_ms = policy.backoff_ms(self.count) if after_ms is None else after_ms
+        self._has_emitted = scope is not None and scope.has_emitted
+        if self._has_emitted:
+            pause_ms = max(pause_ms, _AFTER_OUTPUT_MS)
         pause_ms *= 1 + random.random() * policy.jitter_permille / 1_000
         self._pause_ms, self._error = pause_ms, meaning.error.partition("\n")[0][:_MAX_ERROR_CHARS]
         return True
@@ -195,7 +201,8 @@ class Tries:
         run = self._run
         if not self._due_ms:
             return
-        if (left_ms := self._due_ms - run.waits.now_ms()) <= _SHORT_MS:
+        left_ms = self._due_ms - run.waits.now_ms()
+        if left_ms <= _SHORT_MS and not self._has_emitted:
             await asyncio.sleep(max(0, left_ms) / 1_000)
         else:
             key = f"{BACKOFF_KEY}{digest(self._subject, 12)};{self.count}"

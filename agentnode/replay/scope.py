@@ -49,6 +49,7 @@ class Scope:
         "_token",
         "call",
         "given",
+        "has_emitted",
         "has_nested",
         "has_read_key",
         "outer",
@@ -66,6 +67,7 @@ class Scope:
         self.timeline = owner.keys.timeline
         self.outer = _current.get()
         self.given = given
+        self.has_emitted = False
         self.has_nested = False  # it has made a durable call of its own
         self.has_read_key = False
         self.running = False
