@@ -19,6 +19,9 @@ from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PL
 from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.inputs.observed import begin_observed
 from agentnode.replay.scope import current_step
+from agentnode.replay.strict.data import Reader, UnusableError
+from agentnode.replay.strict.nodes import CurrentNode
+from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
 from agentnode.replay.strict.run import StrictRun
 
 
@@ -49,17 +52,51 @@ def warn_once(ctx: BaseContext, subject: str, text: str) -> None:
     ctx._run.warn_once(subject, text)
 
 
+def doubt(ctx: BaseContext, subject: str, text: str) -> None:
+    """See `Run.doubt`."""
+    ctx._run.doubt(subject, text)
+
+
+def is_strict(ctx: BaseContext) -> bool:
+    """Return whether this run follows the strict rules."""
+    return ctx._run.is_strict
+
+
+def data_digest(ctx: BaseContext, value: object) -> str:
+    """Return a digest of what a strict run counts as the data of a value."""
+    assert isinstance(ctx._run, StrictRun)
+    try:
+        return Reader(ctx._run._identities.application).read({"value": value}).digest
+    except UnusableError as error:
+        return str(error)
+
+
+def note_framework(ctx: BaseContext, *packages: str) -> None:
+    """Declare that these packages await events only from their own tasks. A strict run that they
+    cannot continue then parks immediately, rather than after several replays have waited."""
+    if isinstance(ctx._run, StrictRun):
+        ctx._run.branches.frameworks.update(packages)
+
+
+def resume_by_node(ctx: BaseContext, current_node: CurrentNode) -> None:
+    """Declare that the running step resumes at a framework's checkpoint. A strict run then
+    identifies the calls inside it by their node. For the default rules, see `distinct_steps`."""
+    if isinstance(ctx._run, StrictRun):
+        ctx._run.unbind_step(current_node)
+
+
 @contextmanager
 def distinct_steps(ctx: BaseContext) -> Iterator[None]:
-    """Warn about equal calls without a key in a block that resumes at a framework's checkpoint."""
+    """Warn about equal calls without a key in a block that resumes at a framework's checkpoint. A
+    strict run tells them apart: see `resume_by_node`."""
     slots = ctx._run.history.slots
     before = len(slots)
-    if isinstance(ctx._run, StrictRun):
-        ctx._run.unbind_step()
     yield
+    if ctx._run.is_strict:
+        return
     for address in list(islice(reversed(slots), len(slots) - before)):
         if not address.named and address.counts[-1] > 1:
-            ctx._run.doubt(
+            ctx._run.warn_once(
                 "round",
                 f"the graph called {address.identity.partition(':')[0]!r} again with equal"
                 " arguments. After a crash, a later call may get the outcome of an earlier one:"

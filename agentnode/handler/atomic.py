@@ -138,10 +138,11 @@ def _check_distinct(
     """End the attempt if an earlier call has the same key, or the same line and identity, but is
     another call. Only their order would tell them apart, and the next run may have another."""
     text, objects = call.target + store[1], [Likeness(store[0]), *_objects_of(run, call)]
-    at = call.identity, "" if call.named else site
+    at = call.identity, "" if call.named or run.is_strict else site
     first_text, first = commits.objects.setdefault(at, (text, objects))
     if text != first_text or not all_match(first, objects):
-        how = "key, but other arguments or" if call.named else "line and plain data, but"
+        same = "name" if run.is_strict else "line"
+        how = "key, but other arguments or" if call.named else f"{same} and plain data, but"
         run.break_with(
             ReplayError(
                 f"{call} did not run, because a replay could confuse it with an earlier call, which"

@@ -68,6 +68,7 @@ class Call(NamedTuple):
     perform: Callable[[Call], Any] | None = None  # of an atomic step: see `handler.atomic`
     duration_ms: int | None = None  # of the handler's own sleep
     data: Any = None  # in a strict run: see `agentnode.replay.strict.data`
+    node: str = ""  # in a strict run: see `agentnode.replay.strict.nodes`
     retry: Any = None  # the policy of a step inside `ctx.retrying`
 
     @property

@@ -364,7 +364,7 @@ class DurableCall:
         marks = run.entry_marks(self._call, slot)
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
         item = item if self._input is None else inputs.attach(item, self._input)
-        is_plain = not (was_cancelled or changes or self._call.perform)
+        is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         if run.branches.alone and run.journal.is_idle and is_plain:
             # Writing from the handler's own task saves a task and three iterations of the loop.
             try:
@@ -386,7 +386,7 @@ class DurableCall:
 
     def _succeeded(self, written: Written) -> None:
         self._outcome = written.recorded.entry.outcome
-        if self._call.named:
+        if self._call.named or self._call.node:
             self._run.history.outcomes[self._call.kind, self._slot.key] = written.recorded
 
     async def _run_command(self, send: Send, prepare: Prepare | None) -> JournalEntry:

@@ -127,6 +127,11 @@ class Journal:
         """True if no ordered write is waiting or under way."""
         return self._sender is None and not self._lock.locked() and not self._kept
 
+    async def drained(self) -> None:
+        """Return when the submitted writes have been reported."""
+        if self._sender is not None:
+            await asyncio.wait([self._sender])
+
     async def write_exclusively(self, item: JournalWrite) -> JournalEntry | None:
         """Write a step while the journal `is_idle`, and hold back later writes until then. Return
         the entry that the journal already had under its key, if any."""

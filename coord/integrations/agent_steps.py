@@ -18,7 +18,15 @@ from weakref import WeakKeyDictionary
 import pydantic_core
 
 from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
-from agentnode.handler.adapters import Describe, recorded_steps, with_input
+from agentnode.handler.adapters import (
+    Describe,
+    data_digest,
+    doubt,
+    is_strict,
+    recorded_steps,
+    state_of,
+    with_input,
+)
 from agentnode.replay.chat import mark_text, shows_reasoning
 from coord.client.runs.inputs import bare_name
 
@@ -57,12 +65,26 @@ class AgentSteps:
         self.recorded: Mapping[str, bytes] = _journals[ctx].get(run_id, {})
 
     @classmethod
-    async def begin(cls, ctx: AsyncTaskContext, agent: str, prompt: object) -> AgentSteps:
-        """Begin a run, or resume the recorded run of this agent with this prompt."""
+    async def begin(
+        cls, ctx: AsyncTaskContext, agent: str, prompt: object, instructions: str = "", **data: Any
+    ) -> AgentSteps:
+        """Begin a run, or resume the recorded run of this agent with this prompt. Under the strict
+        rules, `data` identifies it too. `instructions` never do, so that a deploy may edit them."""
         plain = pydantic_core.to_jsonable_python(
             prompt, bytes_mode="base64", fallback=lambda one: type(one).__name__
         )
-        return cls(ctx, await ctx.step(agent_run, agent, digest(json.dumps(plain, sort_keys=True))))
+        given = agent, digest(json.dumps(plain, sort_keys=True))
+        if not is_strict(ctx):
+            return cls(ctx, await ctx.step(agent_run, *given))
+        runs = state_of(ctx).setdefault(__name__, {})
+        if runs.setdefault((*given, data_digest(ctx, data)), instructions) != instructions:
+            doubt(
+                ctx,
+                "agent name",
+                f"two agents named {agent!r} got the same input, but have different instructions."
+                " A replay could confuse their runs: give each agent its own name",
+            )
+        return cls(ctx, await ctx.step(agent_run, *given, **data))
 
     def next_key(self, name: str, call_id: str = "") -> str:
         """Return the key for the next operation of this name. Operations that may run concurrently
@@ -97,6 +119,10 @@ class AgentSteps:
             function = with_input(function, bare_name(key), describe)
         return await self.ctx.step(function, key=key)
 
+    async def value(self, name: str, value: Any) -> Any:
+        """Record JSON data that may differ on replay, and return it as it was first recorded."""
+        return await self.ctx.step(lambda: value, key=self.next_key(name))
+
     def emit(self, text: str) -> None:
         """Stream text of any length to the task's readers."""
         for start in range(0, len(text), _MAX_CHUNK_CHARS):
@@ -119,7 +145,7 @@ def _label(name: str, call_id: str) -> str:
     return f"{name}[{digest(call_id)}]" if call_id else name
 
 
-def agent_run(agent: str, prompt: str) -> str:
+def agent_run(agent: str, prompt: str, **data: object) -> str:
     """Draw the ID of a run. The arguments only identify the step."""
     return uuid.uuid4().hex[:12]
 

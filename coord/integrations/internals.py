@@ -38,6 +38,8 @@ def _uses(*names: str) -> Test:
 
 INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
     "langgraph": {
+        "langgraph._internal._constants:CONFIG_KEY_CHECKPOINTER": _exists,
+        "langgraph._internal._constants:CONFIG_KEY_DURABILITY": _exists,
         "langgraph._internal._constants:CONFIG_KEY_REPLAY_STATE": _equals("__pregel_replay_state"),
         "langgraph._internal._constants:CONFIG_KEY_SEND": _exists,
         "langgraph._internal._constants:RESUME": _exists,

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
 import threading
 from collections.abc import Container, Iterator
 from enum import IntEnum
-from types import FrameType
+from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, Final
 
 from agentnode.replay import timeouts
@@ -18,6 +19,7 @@ from agentnode.replay.scope import current_step
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
 _GATE: Final = "TaskContext._on_loop"  # a thread blocks there for every durable call
+_PRIMITIVES: Final = ("asyncio", "anyio", "contextlib")
 
 
 class Activity(IntEnum):
@@ -35,6 +37,7 @@ class NumberedBranches(Branches):
 
     def __init__(self) -> None:
         super().__init__()
+        self.frameworks: set[str] = set()  # packages whose tasks signal each other with events
         self._started = 0
         self._jobs = threading.local()
         self._fan_outs: dict[tuple[object, object], int] = {}
@@ -71,7 +74,18 @@ class NumberedBranches(Branches):
         if self.thread:
             return max(self._of_threads(), default=Activity.NONE)
         others = ((task, one) for task, one in self.tasks() if task not in in_calls)
-        return max((_of_task(task, one) for task, one in others), default=Activity.NONE)
+        active = (pair for pair in others if not self._awaits_framework(pair[1]))
+        return max((_of_task(task, one) for task, one in active), default=Activity.NONE)
+
+    def _awaits_framework(self, branch: Branch) -> bool:
+        """Return whether a framework waits in this branch for another one of its tasks."""
+        frames = list(_all_frames(branch.work)) if self.frameworks else []
+        if not frames or not _awaits_tasks(frames[-1]):
+            return False
+        if branch.parent is not None:  # the task may consist of the wait alone
+            frames[:0] = _all_frames(branch.parent.work)
+        packages = (str(one.f_globals.get("__name__")).partition(".")[0] for one in frames[::-1])
+        return next((one for one in packages if one not in _PRIMITIVES), "") in self.frameworks
 
     def _of_threads(self) -> Iterator[Activity]:
         """A pool's threads are not known until they make a call, so those of all pools count."""
@@ -102,6 +116,29 @@ def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
     if is_sleeping(branch) or timeouts.is_waiting_with_timeout(branch):
         return Activity.SLEEPING
     return Activity.NONE if is_joining(task, branch) else Activity.BUSY
+
+
+def _awaits_tasks(frame: FrameType) -> bool:
+    """Return whether a frame is that of `Event.wait`, or of `asyncio.wait` without a timeout."""
+    is_join = frame.f_globals.get("__name__") == "asyncio.tasks" and frame.f_code.co_name == "_wait"
+    return frame.f_code is asyncio.Event.wait.__code__ or (
+        is_join and frame.f_locals.get("timeout") is None
+    )
+
+
+def _all_frames(work: Any) -> Iterator[FrameType]:
+    """Yield the frames of a suspended coroutine, including those of async generators."""
+    while work is not None:
+        if type(work).__name__ in ("async_generator_asend", "async_generator_athrow"):
+            work = gc.get_referents(work)[0]  # the only way to reach the generator
+        if isinstance(work, AsyncGeneratorType) and work.ag_frame is not None:
+            yield work.ag_frame
+            work = work.ag_await
+        elif isinstance(work, CoroutineType) and work.cr_frame is not None:
+            yield work.cr_frame
+            work = work.cr_await
+        else:
+            return
 
 
 def _frames_from(frame: FrameType | None) -> Iterator[FrameType]:

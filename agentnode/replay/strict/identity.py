@@ -23,6 +23,7 @@ from agentnode.replay.functions import inner_function, key_parameter, takes_key
 from agentnode.replay.history import History
 from agentnode.replay.marks import Hints, digest, scope_in
 from agentnode.replay.outcomes import return_type
+from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Address, Slot, shortened
 from agentnode.replay.strict.data import FUNCTION, Data, OpaqueError, Reader, UnusableError, within
 from agentnode.replay.strict.records import SLEEP
@@ -39,6 +40,9 @@ class Identities:
         self, application: str, history: History, reject: Callable[[str], NoReturn]
     ) -> None:
         self.application = application
+        self.resumable: set[str] = (
+            set()
+        )  # steps whose framework stores the values that it generates
         self._history, self._reject = history, reject
 
     def step(
@@ -102,6 +106,8 @@ class Identities:
 
     def _check_generated(self, model: Any, name: str) -> None:
         """The values that were generated for a payload, a signal or a message are recorded."""
+        if (step := current_step()) is not None and step.slot.scope in self.resumable:
+            return
         factory, value = type(model).model_fields[name].default_factory, getattr(model, name, None)
         if factory is None or isinstance(value, list | dict | set):  # the handler may fill these
             return

@@ -5,7 +5,7 @@ Keys have the form that `agentnode.replay.slots` describes. A strict run fills t
     site      the number of events before its branch began, which the branches of a fan-out share
     branch    the number of its branch, or "" for the handler's own task or thread
     function  `STRICT_HINT`, by which workers and nodes recognize the format
-    state     the digest of an effect's data, since its key has none
+    state     the digest of an effect's data, since its key has none, or that of a step's node
     cleanup   "x" if the call answers a failure
 
 The marks name the enclosing step. An entry under a plain key has all this in its `marks` field."""

@@ -46,6 +46,7 @@ from agentnode.replay.strict.effects import EffectKeys
 from agentnode.replay.strict.gate import Gate, Visit
 from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Difference, Record, Standing
+from agentnode.replay.strict.nodes import CurrentNode, Nodes
 from agentnode.replay.strict.parking import Change
 from agentnode.replay.strict.records import Past, Remark, Stored, id_of, is_follow_up, name_and_data
 from coord.client.journal_types import PARKED_KEY, STRICT_HINT
@@ -94,6 +95,10 @@ class StrictRun(Run):
     @cached_property
     def _effect_keys(self) -> EffectKeys:
         return EffectKeys(self.gate.past.effects)
+
+    @cached_property
+    def _nodes(self) -> Nodes:
+        return Nodes(self.history)
 
     async def _loaded(self, entries: Sequence[JournalEntry]) -> None:
         claim = self.held.claim
@@ -227,7 +232,8 @@ class StrictRun(Run):
 
     def identify(self, call: Call) -> Call:
         if call.kind is Kind.STEP:
-            return call
+            step = current_step() if self.gate.unbound else None
+            return call if step is None else self._nodes.identify(call, step.slot.scope)
         call = self._identities.other(call)
         if call.kind is Kind.EFFECT and self._effect_keys.is_reused(call):
             self.reject(
@@ -257,9 +263,12 @@ class StrictRun(Run):
                 "" if call.kind is Kind.WAIT else inside, caller, branches.events, origin.handling
             )
         )
-        state = call.data.digest if call.kind is Kind.EFFECT else ""
+        state = call.data.digest if call.kind is Kind.EFFECT else call.node
         hints = _hints(caller.began_at, caller.hint, state, is_answer, scope)
-        slot = self._counts.slot_of(call, hints)
+        slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
+        if call.node and (reason := self._nodes.objection(call, slot)) and not self.is_kept(reason):
+            self._halt(Change(reason))
+            raise self.suspension()
         visit = Visit(
             id="",  # only a judge needs these
             name="",
@@ -306,7 +315,7 @@ class StrictRun(Run):
         failed = self._answers.replaced_by(call.identity, visit.caller, self.branches.events)
         if failed is not None:
             return failed.alias or failed.scope
-        if outer is None:
+        if outer is None or call.node:
             return ""
         address = visit.slot.address
         own = f"{name_and_data(address)[0]}:{call.data.digest}#{address.counts[-1]}"
@@ -396,10 +405,12 @@ class StrictRun(Run):
             judge = self.gate.judge_of("" if step is None else scope_mark(step.slot.scope))
             return judge is not None and judge.is_behind
 
-    def unbind_step(self) -> None:
+    def unbind_step(self, current_node: CurrentNode) -> None:
         """Let the calls inside the running step be skipped, because a framework resumes there at a
-        checkpoint of its own."""
+        checkpoint of its own. See `agentnode.replay.strict.nodes`."""
         if (step := current_step()) is not None:
+            self._nodes.finders[step.slot.scope] = current_node
+            self._identities.resumable.add(step.slot.scope)
             self.gate.unbound.add(scope_mark(step.slot.scope))
 
     def read_directly(self, key: str) -> None:
@@ -512,6 +523,7 @@ class StrictRun(Run):
             return outcome
         if self.held.cancel_reason is not None:  # as after a crash, every failure replays
             return outcome
+        await self.journal.drained()  # the handler may have cancelled a call without awaiting it
         if keys := self._repeatable(list(self._answers.unanswered)):
             answered = (one.failure for one in self.history.failures.values())
             children = (child_in(one.entry.stored_key) for one in answered if one is not None)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from agentnode import Context, PermanentError
-from agentnode.handler.adapters import is_from_file, is_offline
+from agentnode.handler.adapters import is_from_file, is_offline, note_read
 from agentnode.replay.chat import commit_output
 from agentnode.replay.output import CHAT_LABEL
 from coord.client import CoordError
@@ -76,8 +76,9 @@ class Answering:
             earlier,
             files=own.files,
             _replaced=[Exchange(name, "", text) for name, text in found["replaced"]],
-            _read_previous=self._read_previous,
-            _store_summary=self._store_summary,
+            # A strict run would leave a turn out of a call's data if it held this object's methods.
+            _read_previous=lambda: self._read_previous(),  # noqa: PLW0108
+            _store_summary=lambda *given: self._store_summary(*given),  # noqa: PLW0108
         )
 
     async def end(self, returned: str, *, may_expire: bool) -> str:
@@ -228,9 +229,11 @@ class Answering:
                 await self._view(), self._own, text, through, self._ctx.labels
             )
 
-        if not self._source:
-            offset = await self._ctx.step(store, key=f"chat summary {through}")
-            self._own = self._own._replace(summary=offset)
+        key = f"chat summary {through}"
+        if self._source:
+            note_read(self._ctx, key)  # a fork may have inherited it
+        else:
+            self._own = self._own._replace(summary=await self._ctx.step(store, key=key))
 
 
 def _ends_with(emitted: str, returned: str) -> bool:

@@ -7,6 +7,7 @@ the checkpoints say where to continue."""
 from __future__ import annotations
 
 import base64
+import copy
 import json
 import uuid
 from abc import ABC, abstractmethod
@@ -15,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
-from langchain_core.messages import AIMessage
+from langchain_core.messages import AIMessage, BaseMessage
 from langchain_core.runnables.config import merge_configs
 from langgraph.errors import is_invalid_resume
 from langgraph.types import Command
@@ -27,11 +28,13 @@ from agentnode.handler.adapters import (
     is_from_file,
     is_kept,
     is_offline,
+    is_strict,
     may_park_later,
     park,
     parks_on_change,
     recorded_steps,
     records_inputs,
+    resume_by_node,
     source_of,
     was_parked,
     with_input,
@@ -39,10 +42,12 @@ from agentnode.handler.adapters import (
 from coord.client.durations import Duration
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
+from coord.integrations.langgraph.nodes import current_node
 from coord.integrations.langgraph.prompts import PromptRecorder
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.langgraph.serializer import DeclaredSerializer
 from coord.integrations.langgraph.usage import UsageRecorder
+from coord.integrations.tool_state import unchanged
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _RUN: Final = "coord_run"  # in the metadata of each checkpoint
@@ -51,7 +56,10 @@ _CHUNK_CHARS: Final = 16_000  # at most 64 KiB in UTF-8
 
 
 class Audience(ABC):
-    """As the `stream` of a run, this takes over its output and the answers to its interrupts."""
+    """As the `stream` of a run, this takes over its output and the answers to its interrupts.
+    `identity` stands for the run's input, which may then differ on replay."""
+
+    identity: object
 
     @abstractmethod
     def show(self, namespace: tuple[str, ...], mode: str, data: Any) -> None:
@@ -105,12 +113,18 @@ async def run_graph(
     named = given.get("thread_id") if thread_id is None else thread_id
     usage, saver = UsageRecorder(ctx, check_budgets(budget)), graph.checkpointer
 
-    async def begin_graph(thread: str | None) -> tuple[str, str]:
-        """Return an ID for this run, and the checkpoint that is the latest now."""
+    async def begin_graph(thread: str | None, **data: object) -> tuple[str, str]:
+        """Return an ID for this run, and the checkpoint that is the latest now. `data` only
+        identifies the step."""
         latest = None if thread is None else await saver.aget_tuple(_latest_of(thread))
         return uuid.uuid4().hex, "" if latest is None else latest.checkpoint["id"]
 
-    run_id, start = await ctx.step(begin_graph, None if named is None else str(named))
+    identity: dict[str, Any] = {}
+    if is_strict(ctx):
+        known = _copied(stream.identity if isinstance(stream, Audience) else input, ids=False)
+        identity = {"input": known, "context": context, "configurable": given}
+        input = _copied(input)  # noqa: A001 - a replay would not repeat the graph's changes to it
+    run_id, start = await ctx.step(begin_graph, None if named is None else str(named), **identity)
     thread = f"{ctx.task_id}-{run_id}" if named is None else str(named)
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
     if records_inputs(ctx):
@@ -135,6 +149,19 @@ async def run_graph(
             run.questions[question["id"]] = question["value"]
             key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
             answers[question["id"]] = await run.answer(question, key, signal, accept, timeout_ms)
+
+
+def _copied(value: Any, *, ids: bool = True) -> Any:
+    """Return a deep copy, with or without the IDs that its messages have drawn at random."""
+    copies: dict[int, Any] = {}
+    try:
+        value = copy.deepcopy(value, copies)
+    except (TypeError, copy.Error):  # a channel without checkpoints may hold a client
+        return value
+    for one in () if ids else copies.values():
+        if isinstance(one, BaseMessage) and "id" not in one.model_fields_set:
+            one.id = None
+    return value
 
 
 def _checked(graph: Any) -> Any:
@@ -185,7 +212,8 @@ class _Run:
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
         if self.owns_thread:
             await self.graph.checkpointer._set_owned(self.thread, owned=True)
-        with rate_limits():
+        resume_by_node(self.ctx, partial(current_node, self.ctx))
+        with rate_limits(), unchanged(self.ctx, self.context, "the graph"):
             if not await self._has_begun():
                 output, interrupts = await self._invoke(self.input)
             elif answers and self.asking_code != self.code and parks_on_change(self.ctx):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agentnode import AsyncTaskContext, TaskContext
-from agentnode.handler.adapters import enclosing_steps, state_of, warn_once
+from agentnode.handler.adapters import doubt, enclosing_steps, state_of
 from coord.client.durations import Duration
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
 from coord.integrations.model_calls.exchange import Exchange
@@ -101,7 +101,7 @@ def _rest_of_known_calls(
         response_id = field(reported, "id") if field(reported, "usage") else None
         calls = _same_call(own, tokens, response_id) or _adding_up_to(own, tokens)
         if not step and any(one.is_recorded and one.steps[0] for one in calls):
-            warn_once(ctx, "recorded", _OUTSIDE_ITS_STEP)
+            doubt(ctx, "recorded", _OUTSIDE_ITS_STEP)
         rest: dict[str, int] = {}
         for one in calls:
             one.is_reported = True

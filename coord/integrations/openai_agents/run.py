@@ -16,13 +16,14 @@ from coord.integrations.model_calls.watching import Role, Watch
 from coord.integrations.usage import Budgets, charge_usage
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Run:
     """One call of `run_agent`."""
 
     steps: AgentSteps
     budget: Budgets
     stream: bool
+    has_failed: bool = False  # a tool has raised an exception, which ends the run
 
     async def step(
         self, key: str, body: Callable[[], Awaitable[Any]], describe: Describe | None = None
@@ -34,6 +35,15 @@ class Run:
                 return await body()
 
         return await self.steps.step(key, outside, describe)
+
+    @contextmanager
+    def noting_failure(self) -> Iterator[None]:
+        """Set `has_failed` if a block raises an exception."""
+        try:
+            yield
+        except Exception:
+            self.has_failed = True
+            raise
 
     @contextmanager
     def charging_tool(self, usage: Any) -> Iterator[None]:

@@ -9,9 +9,18 @@ from abc import ABC, abstractmethod
 from datetime import timedelta
 from typing import Any, Final
 
-from agents import Agent, AgentsException, Model, RunConfig, Runner, RunResult, RunState
+from agents import (
+    Agent,
+    AgentsException,
+    Model,
+    RunConfig,
+    RunContextWrapper,
+    Runner,
+    RunResult,
+    RunState,
+)
 
-from agentnode import PermanentError
+from agentnode import AsyncTaskContext, PermanentError
 from agentnode.handler.adapters import park, parks_on_change
 from coord.client import CoordError
 from coord.integrations.agent_steps import AgentSteps, async_context
@@ -63,7 +72,7 @@ async def run_agent(
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
     _check_arguments(agent, input, session, config)
-    run = Run(await AgentSteps.begin(ctx, agent.name, input), check_budgets(budget), stream)
+    run = Run(await _begin(ctx, agent, input, session, options), check_budgets(budget), stream)
     durable = _JournaledAgents(run.steps, stream if isinstance(stream, Audience) else None).of(
         agent
     )
@@ -91,6 +100,22 @@ async def run_agent(
     finally:
         if not isinstance(run_config, RunConfig) and "model_provider" not in (run_config or {}):
             await config.model_provider.aclose()
+
+
+async def _begin(
+    ctx: AsyncTaskContext, agent: Any, given: object, session: Any, options: dict[str, Any]
+) -> AgentSteps:
+    context = options.get("context")
+    return await AgentSteps.begin(
+        ctx,
+        agent.name,
+        given,
+        agent.instructions if isinstance(agent.instructions, str) else "",
+        context=context.context if isinstance(context, RunContextWrapper) else context,
+        session=None if session is None else session.session_id,
+        conversation_id=options.get("conversation_id"),
+        previous_response_id=options.get("previous_response_id"),
+    )
 
 
 async def _park_for_removed_tool(steps: AgentSteps, error: Exception) -> None:

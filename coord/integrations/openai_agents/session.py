@@ -20,6 +20,7 @@ from urllib.parse import quote
 from agents import SessionSettings
 from agents.memory.session_settings import resolve_session_limit
 
+from agentnode.handler.adapters import is_strict
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put, prefix_end
 from coord.client.sync import Client as BlockingClient
 from coord.common.threads import WRITERS
@@ -84,6 +85,10 @@ class CoordSession:
 
         if run is None:
             return await self._connection.run(work)
+        if run.has_failed and is_strict(run.steps.ctx):
+            # The SDK is saving the results of the turn's other tools. A step would make the failure
+            # final, and a retry saves them with the repeated call.
+            return [] if name == "get" else None
         key = run.steps.next_key(f"session.{name}", self.session_id)
         write_id = digest(f"{run.steps.ctx.task_id}/{key}")
         return await run.step(key, lambda: self._connection.run(work))

@@ -50,11 +50,12 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
             return await tool.on_invoke_tool(context, arguments)
         key = run.steps.next_key(f"tool:{tool.name}", context.tool_call_id)
         call = partial(_call, run, tool, context, arguments)
-        record = await run.step(
-            key,
-            partial(call_tool, run.steps.ctx, tool.name, context.context, call),
-            partial(tool_input, tool.name, arguments),
-        )
+        with run.noting_failure():
+            record = await run.step(
+                key,
+                partial(call_tool, run.steps.ctx, tool.name, context.context, call),
+                partial(tool_input, tool.name, arguments),
+            )
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:
             context.usage.add(deserialize_usage(record["usage"]))

@@ -27,10 +27,11 @@ from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
 from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
+from agentnode.handler.adapters import is_strict, note_framework
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
-from coord.integrations.pydantic_ai import delegates, errors, inputs
+from coord.integrations.pydantic_ai import delegates, errors, inputs, stamps
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.tool_state import call_tool
@@ -102,12 +103,18 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         if task is None:
             return await handler()
         delegates.note_durable_run(ctx)
-        token = _run.set(Approvals(await AgentSteps.begin(task, self.name, ctx.prompt)))
+        note_framework(task, "pydantic_ai", "pydantic_graph")
+        identity = inputs.identity_of(ctx) if is_strict(task) else {}
+        steps = await AgentSteps.begin(task, self.name, ctx.prompt, **identity)
+        token = _run.set(Approvals(steps))
         try:
             with replay_scope():
-                return await super().wrap_run(ctx, handler=handler)
+                result = await super().wrap_run(ctx, handler=handler)
         finally:
             _run.reset(token)
+        if is_strict(task):
+            await stamps.record(steps, result)
+        return result
 
     async def wrap_tool_validate(
         self, ctx: Any, *, call: Any, tool_def: Any, args: Any, handler: Any
@@ -137,9 +144,11 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         raise error
 
     async def durable_sleep(self, seconds: float) -> None:
-        """Suspend the task between polls of a provider's background job."""
-        steps = _current_run().steps
-        await steps.ctx.sleep(math.ceil(seconds * 1000), key=steps.next_key("sleep"))
+        """Suspend the task between polls of a provider's background job, or before a retry."""
+        steps, duration_ms = _current_run().steps, math.ceil(seconds * 1000)
+        if is_strict(steps.ctx):  # the duration identifies the sleep, and a backoff has jitter
+            duration_ms = await steps.value("delay", duration_ms)
+        await steps.ctx.sleep(duration_ms, key=steps.next_key("sleep"))
 
     def external_event_waiter(self) -> SignalWaiter:
         """Return the waiter for approvals and other external events."""

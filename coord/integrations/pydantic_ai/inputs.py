@@ -1,6 +1,6 @@
-"""The recorded inputs of model requests and tool calls.
+"""The recorded inputs of model requests and tool calls, and the data that identifies a strict run.
 
-They leave out timestamps, run IDs, metadata and dependencies, which the model does not see."""
+Both leave out timestamps, run IDs and metadata, which the model does not see."""
 
 from __future__ import annotations
 
@@ -23,6 +23,17 @@ def describer(operation_id: object, parameters: tuple[Any, ...]) -> Describe | N
     if isinstance(operation_id, ToolsetCallToolId):
         return lambda: {"tool": parameters[0], "arguments": parameters[1]}
     return None
+
+
+def identity_of(run: Any) -> dict[str, Any]:
+    """Return the arguments of `AgentSteps.begin` that follow the prompt."""
+    given = (getattr(one, "instruction", None) for one in getattr(run.agent, "_instructions", ()))
+    texts = [one for one in given if isinstance(one, str)]
+    return {
+        "instructions": "\n".join([*texts, *getattr(run.agent, "_system_prompts", ())]),
+        "deps": run.deps,
+        "message_history": [_part(one.kind, part) for one in run.messages for part in one.parts],
+    }
 
 
 def _model_input(

@@ -66,7 +66,9 @@ async def run(ctx: Context, graph: Any, turn: Turn, options: dict[str, Any]) -> 
         messages = [question] if kept is None else {"__overwrite__": [*kept, question]}
         options["config"] = merge_configs(options.get("config"), {"metadata": {TURN: ctx.task_id}})
     user = options["stream"] = _User(ctx, graph, name, {one.id for one in history})
-    given = {**options.pop("input", {}), "messages": messages}
+    others = options.pop("input", {})
+    user.identity = [others, turn.text, [one.id for one in history]]
+    given = {**others, "messages": messages}
     try:
         with deferring(_interrupt_for_browser):
             output = await run_graph(ctx, graph, given, **options)
