@@ -71,11 +71,11 @@ async def desk(ctx: Context) -> None:
     await ctx.receive()
     seen.put_nowait("desk{value}")
 
-@agent.subscribe("orders")
+@agent.subscribe("orders", subscription="order")
 async def order(number: int) -> None:
     seen.put_nowait("order{value}")
 
-@agent.schedule(every_ms=200, args=[{value}])
+@agent.schedule(name="tick", every_ms=200, args=[{value}])
 async def tick(number: int) -> None:
     seen.put_nowait(f"tick{{number}}")
 
