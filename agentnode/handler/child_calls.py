@@ -53,6 +53,7 @@ R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
 CHILDREN_LEVEL: Final = 8
+_TYPE: Final = "t"  # precedes `_type_mark` in a token; releases up to 0.5.0 wrote neither
 _ABANDONED: Final = "its parent has cancelled the call"
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
@@ -106,7 +107,7 @@ class ChildCall(Generic[R]):
         read = partial(self.kind.read, self.ids[0], self._result)
         value = await read_or_park(self._run, self._on_loop, read)
         kind, run = self.kind.result_type, self._run
-        if kind is not None and not self._token.endswith(self._type_mark()):
+        if kind is not None and self._token.partition(_TYPE)[2] not in ("", self._type_mark()):
             for returns, data in parts_of(kind, self._result):
                 keeping = keep_fields(run, run.origin(), f"child {self.kind.name!r}", data, returns)
                 await keeping if self._on_loop is None else self._on_loop(keeping)
@@ -183,8 +184,7 @@ class ChildCall(Generic[R]):
 
     def _drawing_as(self, name: str) -> Call:
         def draw(arguments: object) -> Any:
-            mark = self._type_mark()
-            return uuid.uuid4().hex[len(mark) :] + mark
+            return f"{uuid.uuid4().hex[:25]}{_TYPE}{self._type_mark()}"
 
         draw.__name__ = f"child {name}"
         try:

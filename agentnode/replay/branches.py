@@ -10,7 +10,7 @@ import sys
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
@@ -29,7 +29,7 @@ class Branch:
     coroutine."""
 
     __slots__ = (
-        *("began_at", "cleanup", "has_spawned", "hint"),
+        *("began_at", "cleanup", "function", "has_spawned", "hint"),
         *("knows_failures", "parent", "timeouts", "work"),
     )
 
@@ -38,6 +38,7 @@ class Branch:
         self.parent = parent
         self.work = work
         self.began_at = 0  # see `Branches.events`
+        self.function = ""  # in a strict run: see `agentnode.replay.strict.records`
         self.has_spawned = False
         self.knows_failures = True  # of children: false if it was started before the first one
         # It was started while an exception was being handled.
@@ -153,6 +154,10 @@ class Branches(ABC):
         """Return the coroutine to run for a task that the handler starts."""
         return work
 
+    def new_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
+        """Create a task of the handler."""
+        return asyncio.Task(work, **options)
+
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
         frame = getattr(work, "cr_frame", None)
@@ -183,23 +188,29 @@ class Branches(ABC):
 current_branches: ContextVar[Branches | None] = ContextVar("branches", default=None)
 
 
+def _branches_for(options: dict[str, Any]) -> Branches | None:
+    context: Context | None = options.get("context")
+    return current_branches.get() if context is None else context.get(current_branches)
+
+
+def new_task(loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any) -> asyncio.Task[Any]:
+    """The task factory for an event loop that has none of its own."""
+    branches = _branches_for(options)
+    return (asyncio.Task if branches is None else branches.new_task)(work, loop=loop, **options)
+
+
 class _Factory:
     """A task factory that reports new tasks to the handler in whose context they start."""
 
     def __init__(self, inner: Callable[..., Any] | None) -> None:
-        self._inner = inner
+        self._inner = inner or new_task
 
     def __call__(
         self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
     ) -> asyncio.Task[Any]:
-        context = options.get("context")
-        branches = current_branches.get() if context is None else context.get(current_branches)
+        branches = _branches_for(options)
         work = work if branches is None else branches.adopted(work)
-        task: asyncio.Task[Any]
-        if self._inner is None:
-            task = asyncio.Task(work, loop=loop, **options)
-        else:
-            task = self._inner(loop, work, **options)
+        task: asyncio.Task[Any] = self._inner(loop, work, **options)
         if branches is not None:
             branches.spawned(task, work)
         return task

@@ -18,6 +18,8 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, cast
 
+from agentnode.replay.branches import new_task
+
 _CLIENTS: Final = "coord.client."  # their tasks live as long as the client, whoever has called it
 # The type of the coroutine with which the event loop closes a generator that was left half-way.
 # That fails if the generator waits for something, as those of killed handlers do.
@@ -47,7 +49,7 @@ current: ContextVar[Life | None] = ContextVar("life", default=None)
 def mortal_tasks(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     """Bind each new task of the event loop to the life in whose context it begins."""
     before = loop.get_task_factory()
-    make = cast(Callable[..., asyncio.Task[Any]], before or _plain_task)
+    make = cast(Callable[..., asyncio.Task[Any]], before or new_task)
 
     def factory(
         loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: Any
@@ -71,12 +73,6 @@ def mortal_tasks(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
         yield
     finally:
         loop.set_task_factory(before)
-
-
-def _plain_task(
-    loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: Any
-) -> asyncio.Task[Any]:
-    return asyncio.Task(work, loop=loop, **options)
 
 
 def _hear(task: asyncio.Task[Any]) -> None:

@@ -118,6 +118,7 @@ class Run:
     """One run of a program."""
 
     lambda_key = None
+    shuffles = True
 
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
@@ -310,7 +311,9 @@ class Run:
         return value
 
     async def _compete(self, kind, work):
-        self._world.rng.shuffle(order := list(range(len(work))))  # as `as_completed` does
+        order = list(range(len(work)))
+        if self.shuffles:  # as `as_completed` does
+            self._world.rng.shuffle(order)
         started = {at: asyncio.create_task(work[at]) for at in order}
         tasks = [started[at] for at in range(len(work))]
         for task in tasks:
@@ -339,6 +342,7 @@ class StrictRun(Run):
 
     __module__ = "contextlib"
     lambda_key = "lambda"
+    shuffles = False
 
 
 def _pass_on(error):

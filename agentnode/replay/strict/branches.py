@@ -6,15 +6,19 @@ import asyncio
 import gc
 import sys
 import threading
+import zlib
 from collections.abc import Container, Iterator
 from enum import IntEnum
+from functools import lru_cache
 from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, Final
 
 from agentnode.replay import timeouts
 from agentnode.replay.blocking import is_joining, is_sleeping, suspended_frames
 from agentnode.replay.branches import THREAD, Branch, Branches
+from agentnode.replay.marks import digest
 from agentnode.replay.scope import current_step
+from agentnode.replay.strict.tasks import Batch, NumberedTask, as_completed_in
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
@@ -28,30 +32,47 @@ class Activity(IntEnum):
     NONE = 0
     BUSY = 1
     SLEEPING = 2
-    ACQUIRING = 3  # a permit or a thread of a pool
+    ACQUIRING = 3  # a permit, an item of a queue, or a thread of a pool
 
 
 class NumberedBranches(Branches):
     """Numbers the branches in the order in which they start. A job that another thread runs for a
     plain handler is a branch too."""
 
-    def __init__(self) -> None:
+    def __init__(self, task_id: str) -> None:
         super().__init__()
         self.frameworks: set[str] = set()  # packages whose tasks signal each other with events
         self._started = 0
+        self._salt = zlib.crc32(task_id.encode()) << 28  # asyncio has one set of all tasks
+        self._batch: Batch | None = None
         self._jobs = threading.local()
         self._fan_outs: dict[tuple[object, object], int] = {}
         self._threads: set[int] = set()
 
     def adopted(self, work: Any) -> Any:
-        step = current_step()
-        return work if step is None or step.given is None else step.given.watched(work)
+        if (step := current_step()) is not None:
+            return work if step.given is None else step.given.watched(work)
+        if (frame := as_completed_in(sys._getframe())) is None:
+            return work
+        if self._batch is None or self._batch.frame is not frame:
+            self._batch = Batch(frame)
+        return self._batch.add(work)
+
+    def new_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
+        if current_step() is not None:
+            return super().new_task(work, **options)
+        return NumberedTask(work, self._salt + self._started, **options)
 
     def _hint_of(self, parent: Branch, frame: FrameType) -> str:
         if current_step() is not None:
             return THREAD  # a replayed step starts no tasks, so these must not count
         self._started += 1
         return str(self._started)
+
+    def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
+        inherited = "" if branch.parent is None else branch.parent.function
+        branch.function = inherited or _function_mark(getattr(branch.work, "__qualname__", ""))
+        return super()._add(task, branch)
 
     def calling(self) -> Branch:
         """Return the branch of the current task or thread."""
@@ -65,6 +86,7 @@ class NumberedBranches(Branches):
         found: Branch | None = getattr(self._jobs, "branch", None)
         if found is None or found.work is not job:
             found = self._jobs.branch = Branch(THREAD, self.root, job)
+            found.function = _function_mark(job.f_code.co_qualname)
             # A queued job was started with the others that run its function in its pool.
             found.began_at = self._fan_outs.setdefault((queue, job.f_code), self.events)
         return found
@@ -104,8 +126,13 @@ class NumberedBranches(Branches):
                     yield Activity.ACQUIRING
             elif any(one.f_code.co_name == "acquire" for one in frames):
                 yield Activity.ACQUIRING if is_own else Activity.BUSY
-            elif not modules[0].startswith(_IDLE):
+            elif not modules[0].startswith(_IDLE) or (is_own and top.f_locals.get("timeout")):
                 yield Activity.SLEEPING if is_own else Activity.BUSY
+
+
+@lru_cache(1_024)
+def _function_mark(name: str) -> str:
+    return f"-{digest(name, 4)}"
 
 
 def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
@@ -115,7 +142,10 @@ def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
         return Activity.ACQUIRING
     if is_sleeping(branch) or timeouts.is_waiting_with_timeout(branch):
         return Activity.SLEEPING
-    return Activity.NONE if is_joining(task, branch) else Activity.BUSY
+    if is_joining(task, branch):
+        return Activity.NONE
+    borrows = any(one.f_code is asyncio.Queue.get.__code__ for one in suspended_frames(branch))
+    return Activity.ACQUIRING if borrows else Activity.BUSY
 
 
 def _awaits_tasks(frame: FrameType) -> bool:

@@ -8,17 +8,20 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
-import marshal
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
+from contextlib import suppress
 from operator import is_
 from typing import Any
+
+import msgpack
 
 from agentnode.base.ports import JournalWrite
 from agentnode.replay.calls import Call
 from agentnode.replay.functions import inner_function, parameter_name
 from agentnode.replay.identities import has_fields
 from agentnode.replay.slots import Slot
+from agentnode.replay.strict.containers import content_of, has_content
 from agentnode.replay.strict.data import (
     ATTRIBUTE,
     CAPTURED,
@@ -42,7 +45,7 @@ class Watch:
         self._before: Data = call.data if is_alone else self._read()
         self._images = {name: _image_of(one) for name, one in self._before.values.items()}
         self._holders = [] if is_alone else _holders_of(call, self._before, Reader(application))
-        self._contents = gc.get_referents(*self._holders)
+        self._contents, self._hidden = _contents_of(self._holders)
         self._is_author = True  # unless its coroutine is watched, any change is its own
         self._is_watched = False
 
@@ -62,10 +65,11 @@ class Watch:
     def look(self, *, is_own: bool) -> None:
         """Note the changes since the last look. This compares references only, so it is cheap."""
         now, old = gc.get_referents(*self._holders), self._contents
-        if len(now) != len(old) or not all(map(is_, now, old)):
+        is_same = len(now) == len(old) and all(map(is_, now, old))
+        if not is_same or any(content_of(one) != was for one, was in self._hidden):
             self._is_author |= is_own
             self._holders = _holders_of(self._call, self._before, Reader(self._application))
-            self._contents = gc.get_referents(*self._holders)
+            self._contents, self._hidden = _contents_of(self._holders)
 
     def changes(self, slot: Slot) -> Sequence[JournalWrite]:
         """Report a change that the call has made."""
@@ -91,12 +95,13 @@ class Watch:
         return ()
 
 
-def _image_of(value: object) -> bytes | None:
+def _image_of(value: object) -> object:
     """Return a copy of built-in data to compare, which is much cheaper than a digest."""
-    try:
-        return marshal.dumps(value, 2)  # later versions depend on reference counts
-    except ValueError:
-        return None
+    if type(value) in (str, int, float, bool, bytes):
+        return type(value), value
+    with suppress(TypeError, ValueError, OverflowError):
+        return msgpack.packb(value, strict_types=True)
+    return None
 
 
 def described(call: Call, name: str) -> str:
@@ -110,6 +115,12 @@ def described(call: Call, name: str) -> str:
     return "its function" if name == FUNCTION else f"its argument {parameter_name(call, name)!r}"
 
 
+def _contents_of(holders: list[object]) -> tuple[list[object], list[tuple[object, object]]]:
+    """Return what the holders refer to, and the content of those in which that does not show it."""
+    hidden = [(one, content_of(one)) for one in holders if has_content(type(one))]
+    return gc.get_referents(*holders), hidden
+
+
 def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
     """Return the mutable objects in the data of a call."""
     function = inner_function(call.function)
@@ -121,7 +132,12 @@ def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
         if type(value) in (str, int, float) or id(value) in found or isinstance(value, type):
             continue
         is_container = isinstance(value, list | dict | set | tuple | deque)
-        if is_container or has_fields(value) or not reader.is_library(type(value)):
+        if (
+            is_container
+            or has_fields(value)
+            or has_content(type(value))
+            or not reader.is_library(type(value))
+        ):
             found[id(value)] = value
             todo += gc.get_referents(value)
     return list(found.values())

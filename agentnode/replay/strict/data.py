@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
+import inspect
 import io
 import json
 import re
@@ -37,6 +38,7 @@ import pydantic
 from agentnode.base.outcome import text_of
 from agentnode.replay.failures import type_name
 from agentnode.replay.marks import SCALARS
+from agentnode.replay.strict.containers import content_of
 from coord.client import Fence
 from coord.client.serializer.plain import SECRETS
 
@@ -49,6 +51,10 @@ _OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 _BY_TEXT: Final = (*SCALARS, complex, range, Fraction, IPv4Address, IPv6Address, pydantic.AnyUrl)
 _CONTAINERS: Final = (list, dict, set, deque)
+_ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "__setitem__")
+# A replayed exception has other frames, so a traceback is left out, up to the end of its string.
+_TRACEBACK: Final = "Traceback (most recent call last):"
+_TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?:[^"\\]++|\\.)*+')
 # A digest has 16 hexadecimal digits, as clients and sealed journals expect. The last six hold a few
 # bits for each value, so that a message can name the one that differs.
 _WHOLE_DIGITS: Final = 10
@@ -127,13 +133,14 @@ class Reader:
         if kwargs:
             found.update(sorted(kwargs.items()))
         if type(function) is FunctionType:
-            if "<" in function.__qualname__:
+            if "<" in function.__code__.co_qualname and not _is_global(function):
                 found.update(self._captured(function))
         elif type(function) is MethodType:
             found.update(self._bound(function.__self__))
         elif type(function) is BuiltinMethodType:
             # As with any library object, the state behind `log.append` is outside the run.
-            if not isinstance(function.__self__, (*_CONTAINERS, ModuleType)):
+            is_output = isinstance(function.__self__, _CONTAINERS) and function.__name__ in _ADDING
+            if not (is_output or isinstance(function.__self__, ModuleType)):
                 found[OWNER] = function.__self__
         elif function is not None and not self.is_library(type(function)):
             found.update(self._bound(function))
@@ -173,6 +180,8 @@ class Reader:
                 text = "null"
             else:
                 text, is_mutable = self._text(value), True
+            if _TRACEBACK in text and "agentnode" in text:
+                text = _TRACEBACKS.sub("", text)
             if text != "null" or name[0] == "#":
                 texts.append(f"{name}={text}".encode())
                 kept[name] = value
@@ -264,6 +273,8 @@ class Reader:
     def _of_library_object(self, value: Any) -> Any:
         """A library's record, such as a chat message, is data unless it holds a client."""
         kind = type(value)
+        if (content := content_of(value)) is not None:
+            return [kind.__name__, content]
         if isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
             had_gap, self._has_gap = self._has_gap, False
             found = self._of_attributes(value)
@@ -284,6 +295,16 @@ class Reader:
         if self._is_complete:
             raise OpaqueError(kind.__name__)
         return None
+
+
+def _is_global(function: FunctionType) -> bool:
+    """Return whether a nested function is a decorator's wrapper that has replaced a global one."""
+    found: Any = sys.modules.get(function.__module__)
+    for name in function.__qualname__.split("."):
+        found = getattr(found, name, None)
+    with suppress(ValueError):  # the wrappers form a cycle
+        return inspect.unwrap(found, stop=lambda one: one is function) is function
+    return False
 
 
 @lru_cache(1_024)

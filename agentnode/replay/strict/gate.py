@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import itertools
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -16,7 +17,7 @@ from agentnode.base.ports import JournalWrite
 from agentnode.base.services import ContextServices
 from agentnode.errors import TaskSuspended
 from agentnode.replay import calls
-from agentnode.replay.branches import Branch, Origin
+from agentnode.replay.branches import THREAD, Branch, Origin
 from agentnode.replay.journal import Journal, Written
 from agentnode.replay.order import Order, Turn
 from agentnode.replay.slots import Slot
@@ -26,6 +27,7 @@ from agentnode.replay.strict.records import Past, Remark, Stored
 
 _POLL_S: Final = (0.01, 1.0)  # a quarter of the time without progress, within these bounds
 _SETTLING_S: Final = 1.0  # a thread looks idle until it has woken up
+_THREAD_PAUSE_S: Final = 0.005  # threads need real time, even if the clock is virtual
 # How long a replay waits for a branch that awaits something other than a durable call. This doubles
 # with each stall, so a slow branch gets through in the end.
 _PATIENCE_S: Final = {Activity.BUSY: 10.0, Activity.ACQUIRING: 10.0, Activity.SLEEPING: 60.0}
@@ -216,6 +218,8 @@ class Gate:
         try:
             while self._waiting or (self._ending and not self._ending.done):
                 await asyncio.sleep(pause_s := min(max(idle_s / 4, _POLL_S[0]), _POLL_S[1]))
+                if self._run.branches.has_other_threads and idle_s < _SETTLING_S:
+                    await asyncio.to_thread(time.sleep, min(pause_s, _THREAD_PAUSE_S))
                 await self._run.order.drained()
                 self._run.check()
                 idle_s = idle_s + pause_s if progress == self._progress else 0.0
@@ -237,18 +241,32 @@ class Gate:
         if len(waiting) < len(visits) and not ending:
             self._progress += 1  # a call is running, after which its branch may reach the record
             return
-        if record.is_follow_up and judge.can_defer(record):
+        if record.is_follow_up and judge.overtaken_by(record):
             self._defer(judge, only_follow_ups=True)
             return
         activity = self._activity(record, visits, ending is not None)
-        if activity is Activity.ACQUIRING and judge.can_defer(record) and idle_s >= _SETTLING_S:
+        is_settled = idle_s >= _SETTLING_S
+        is_blocked = is_settled and activity is Activity.ACQUIRING
+        is_idle = activity is Activity.NONE and (is_settled or not self._run.branches.thread)
+        if is_blocked and judge.can_defer(record):
             self._defer(judge, only_follow_ups=False)
-        elif activity is None or (
-            activity is Activity.NONE and (idle_s >= _SETTLING_S or not self._run.branches.thread)
+        elif (
+            activity is None
+            or is_idle
+            or (is_settled and self._stays_stuck(judge, record, waiting))
         ):
             self._resolve(judge, judge.difference(record))
         elif activity and idle_s >= _PATIENCE_S[activity] * 2 ** self.past.stalls[record.id]:
             self._run.stalls(record)
+
+    def _stays_stuck(self, judge: Judge, record: Record, waiting: list[Visit]) -> bool:
+        """After one stall, further replays are pointless if the record's own branch makes another
+        call in its place, or if a repeated call is in its way and may not go first."""
+        if not self.past.stalls[record.id]:
+            return False
+        own = (one for one in waiting if one.branch == record.branch != THREAD)
+        is_replaced = any(one.record is None and one.name == record.name for one in own)
+        return is_replaced or (bool(judge.overtaken_by(record)) and not judge.can_defer(record))
 
     def _activity(self, record: Record, visits: list[Visit], is_ending: bool) -> Activity | None:
         """Return None if the record belongs to the handler's own task, which cannot make it now."""

@@ -9,7 +9,8 @@ handler itself, and each unfinished step that has made calls of its own gets ano
 
 One case needs another order. A failed call that a retry repeats may hold a permit which a later
 record's branch needs. `defer` then lets the repeated call and its branch go first. The deferred
-records must still be reached, and each takes a new position when it is observed."""
+records must still be reached, and each takes a new position when it is observed. That is refused
+if other code has acted since the failure, because it may have done so for that reason."""
 
 from __future__ import annotations
 
@@ -31,12 +32,13 @@ class Standing(Enum):
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Identity:
-    """Equal `id`s mean the same call. The other fields only help to describe a difference."""
+    """Equal `id`s mean the same call, whatever the other fields say."""
 
     id: str
     name: str  # with the kind of the call
     data: str = ""  # a digest, or "" if the call has no data
     branch: str = ""  # "" for the handler's own task or thread
+    function: str = ""  # equal for the branches of one fan-out
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
@@ -47,6 +49,7 @@ class Record(Identity):
     has_outcome: bool = True
     is_cancellation: bool = False
     is_decision: bool = False  # it awaits a person or another task, so `--keep` cannot skip it
+    is_action: bool = False  # an effect, a command such as a send, or a child
     is_follow_up: bool = False  # it only reads how a child has ended
     is_answer: bool = False  # the handler made it in response to a failure
     made_before: int = 0  # it had begun when the first outcome from this position on was observed
@@ -241,10 +244,16 @@ class Judge:
 
     # ---- when no branch can continue
 
+    def overtaken_by(self, record: Record) -> list[Call]:
+        """Return the waiting calls that repeat a failure which came before a required record."""
+        is_required = record.standing is Standing.REQUIRED
+        return [one for one in self._waiting if is_required and 0 < one.repeats < record.position]
+
     def can_defer(self, record: Record) -> bool:
-        """Return whether a waiting call repeats a failure that came before a required record."""
-        is_overtaken = any(0 < one.repeats < record.position for one in self._waiting)
-        return is_overtaken and record.standing is Standing.REQUIRED
+        """Return whether such calls may go first."""
+        functions = {one.function for one in self.overtaken_by(record)}
+        actions = (one for one in (*self._queue, *self._open) if one.is_action)
+        return bool(functions) and functions.issuperset(one.function for one in actions)
 
     def defer(self, *, only_follow_ups: bool) -> list[Record]:
         """Let the repeated calls go before the remaining records, and return those records."""

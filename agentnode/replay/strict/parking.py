@@ -18,7 +18,11 @@ from coord.client.tasks.recovery.rewinding import note_from
 _ROLL_BACK: Final = "Roll back the code or the setting, or guard the change with ctx.patched"
 _IF_UNCHANGED: Final = (
     "If nothing has changed, the handler reads something outside a step that varies, such as the"
-    " time, a random number or the order of a set"
+    " time, a random number or the order of a set, or it passes data that another branch changes"
+)
+_IF_RETRY: Final = (
+    "This attempt repeats a call that had failed. If another branch has used that failure, or data"
+    " that depends on it, retry the step with ctx.retrying instead"
 )
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": []}
 
@@ -32,7 +36,7 @@ class Change(NamedTuple):
     difference: Difference | None = None
 
 
-def change_of(difference: Difference) -> Change:
+def change_of(difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""
     record, visit, keep = difference
     assert isinstance(record, Stored)
@@ -46,7 +50,7 @@ def change_of(difference: Difference) -> Change:
         what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
     else:
         what = f"{visit} is new, and comes in place of {record}"
-    sentences = [what, _ROLL_BACK, _IF_UNCHANGED]
+    sentences = [what, _ROLL_BACK, _IF_RETRY if is_retry else _IF_UNCHANGED]
     if keep is Keep.NOTHING and record.is_decision:
         sentences.insert(1, f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection")
     elif keep is Keep.NOTHING and not record.has_outcome:

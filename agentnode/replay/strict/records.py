@@ -2,7 +2,8 @@
 
 Keys have the form that `agentnode.replay.slots` describes. A strict run fills the hints with
 
-    site      the number of events before its branch began, which the branches of a fan-out share
+    site      what the branches of a fan-out share: the number of events before they began, and
+              "-" with a digest of the name of the function that the handler started for them
     branch    the number of its branch, or "" for the handler's own task or thread
     function  `STRICT_HINT`, by which workers and nodes recognize the format
     state     the digest of an effect's data, since its key has none, or that of a step's node
@@ -237,7 +238,9 @@ class Past:
             name=f"{address.kind} {name}",
             data=data,
             branch=address.hints.branch if address.hints.function else "unknown",
+            function="".join(address.hints.site.partition("-")[1:]),
             position=position or self._end,
+            is_action=address.kind is not Kind.WAIT and _is_action(address, name, entry),
             has_outcome=entry is not None,
             is_decision=_is_decision(address, name, entry),
             is_follow_up=address.named and is_follow_up(name),
@@ -268,6 +271,12 @@ class Past:
 
 def _plain_slot(kind: Kind, key: str, hints: Hints) -> Slot:
     return Slot(Address(kind, True, shortened(key), (1,), hints), key)
+
+
+def _is_action(address: Address, name: str, entry: JournalEntry | None) -> bool:
+    is_command = entry is not None and bool(entry.detail)
+    is_child = name.startswith(CHILD) and not is_follow_up(name)
+    return address.kind is Kind.EFFECT or is_command or is_child
 
 
 def _is_decision(address: Address, name: str, entry: JournalEntry | None) -> bool:

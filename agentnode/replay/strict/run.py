@@ -8,6 +8,8 @@ import functools
 import json
 import random
 import sys
+import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -60,12 +62,13 @@ _VARIES: Final = (
     " differs in a replay, which could take another path than the run did. Use it inside a step"
 )
 _CHECKPOINT: Final = "a checkpoint"
+_REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (
     "The failure of {call} is final, because the handler made another durable call after it, so a"
     " retry would only replay it. To try the step again before the handler sees a failure, put it"
-    " in `with ctx.retrying(Retry(...)):`. To run it again now, use `coord task retry {task} --from"
-    " STEP`."
+    " in `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
+    " `coord task retry {task} --from STEP`."
 )
 
 
@@ -78,7 +81,8 @@ class StrictRun(Run):
     def __init__(
         self, held: HeldTask, services: ContextServices, source: str = "", application: str = ""
     ) -> None:
-        super().__init__(held, services, NumberedBranches(), History(is_exact=True), source)
+        branches = NumberedBranches(held.claim.task_id)
+        super().__init__(held, services, branches, History(is_exact=True), source)
         self.change: Change | None = None
         self._identities = Identities(application, self.history, self.reject)
         self._counts = Counts(self.history)
@@ -164,6 +168,8 @@ class StrictRun(Run):
             " the new value and apply it in the handler, or keep state that does not belong to the"
             " run in a global variable"
         )
+        if self.branches.has_other_threads:
+            text += ". If another thread has changed it meanwhile, give the call a copy"
         if call.kind is not Kind.EFFECT:
             self.reject(text, self._site_of(call))
         with contextlib.suppress(ReplayError):
@@ -264,7 +270,7 @@ class StrictRun(Run):
             )
         )
         state = call.data.digest if call.kind is Kind.EFFECT else call.node
-        hints = _hints(caller.began_at, caller.hint, state, is_answer, scope)
+        hints = _hints(caller.began_at, caller.function, caller.hint, state, is_answer, scope)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
         if call.node and (reason := self._nodes.objection(call, slot)) and not self.is_kept(reason):
             self._halt(Change(reason))
@@ -292,6 +298,7 @@ class StrictRun(Run):
         call, slot, past = visit.call, visit.slot, self.gate.past
         name, data = name_and_data(slot.address)
         visit.id, visit.name = id_of(slot.address, slot.address.counts[-1]), f"{call.kind} {name}"
+        visit.function = visit.caller.function
         visit.data = data if call.data is not None and call.data.values else ""
         if slot in past.repeats:
             self._repeating.setdefault(visit.caller, past.repeats[slot])
@@ -382,6 +389,9 @@ class StrictRun(Run):
         return True
 
     def leave(self, call: Call, slot: Slot, commits: bool) -> None:
+        is_threaded = self.branches.has_other_threads and threading.get_ident() != self._thread
+        if is_threaded and self._visits[slot].is_replayed:
+            time.sleep(_REACTION_S)
         if call.kind is Kind.EFFECT:
             self._effect_keys.ended(call, None)
             if slot.key != call.identity and (found := self.history.outcome(slot)):
@@ -564,7 +574,7 @@ class StrictRun(Run):
 
     def differs(self, difference: Difference) -> None:
         """Park the run."""
-        self._halt(parking.change_of(difference))
+        self._halt(parking.change_of(difference, is_retry=bool(self._repeating)))
 
     def stalls(self, record: Record) -> None:
         """Unwind the handler, so that it is replayed later. That frees what its branches hold."""
@@ -648,6 +658,10 @@ def _is_sdk(module: object) -> bool:
 
 
 @functools.lru_cache(1_024)
-def _hints(began_at: int, branch: str, state: str, is_answer: bool, scope: str) -> Hints:
+def _hints(
+    began_at: int, function: str, branch: str, state: str, is_answer: bool, scope: str
+) -> Hints:
     marks = str(Marks(order="1" if branch else "", scope=scope))
-    return Hints(str(began_at or ""), branch, STRICT_HINT, state, "x" if is_answer else "", marks)
+    return Hints(
+        f"{began_at or ''}{function}", branch, STRICT_HINT, state, "x" if is_answer else "", marks
+    )

@@ -231,9 +231,9 @@ def quoting(field):
     quote = pydantic.create_model("Quote", price=(int, ...), **{field: (int, 0)})
 
     def offer():
-        return quote(price=100, **{field: 20})
+        return {"price": 100, "discount": 20}
 
-    offer.__annotations__["return"], offer.__qualname__ = quote, "offer"
+    offer.__annotations__["return"] = quote
     return offer
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -294,3 +295,61 @@ async def test_a_retry_from_a_step_may_change_a_later_one_that_read_its_key(app)
     await app.retry(from_entry=await app.tasks.preview_retry(app.task.task_id, 1))
     await app.result()
     assert world.ledger == ["quote v1", "charge", "quote v1"]
+
+
+async def test_a_repeated_call_does_not_overtake_the_effect_of_other_code(app):
+    async def order(ctx):
+        lock, parcels = asyncio.Lock(), []
+
+        async def deliver():
+            async with lock:
+                parcels.append(await ctx.step(slowly, "shipped", 1))
+
+        async def settle():
+            async with lock:
+                if not parcels:
+                    await ctx.once(act, "refunded", key="refund")
+
+        await asyncio.gather(deliver(), settle())
+
+    world.outages["shipped"] = 1
+    await app.deploy(order)
+    assert "This attempt repeats a call that had failed" in await app.parked()
+    assert world.ledger == ["refunded"]
+
+
+async def test_a_repeated_call_overtakes_its_fan_out_at_a_pool_of_connections(app):
+    async def send_all(ctx):
+        pool = asyncio.Queue()
+        pool.put_nowait("connection")
+
+        async def send(item):
+            connection = await pool.get()
+            try:
+                text = await ctx.step(slowly, item, 1)
+                await ctx.once(act, "sent", text, key=item)
+            finally:
+                pool.put_nowait(connection)
+
+        for error in filter(None, await asyncio.gather(*map(send, "ab"), return_exceptions=True)):
+            raise error
+
+    world.outages["a"] = 1
+    await app.deploy(send_all)
+    await app.result()
+    assert world.ledger == ["b", "sent b", "a", "sent a"]
+
+
+async def test_an_alert_may_contain_a_traceback(app):
+    async def alerting(ctx):
+        try:
+            await ctx.step(act, "ship")
+        except ConnectionError:
+            await ctx.step(act, "alert", {"text": traceback.format_exc()})
+        await ctx.wait("go")
+
+    world.outages["ship"] = 1
+    await app.deploy(alerting)
+    await app.signal()
+    await app.result()
+    assert len(world.ledger) == 1

@@ -2,6 +2,9 @@
 
 import asyncio
 import contextlib
+import functools
+import io
+import random
 import uuid
 from decimal import Decimal
 
@@ -86,6 +89,26 @@ async def key_for_two_effects(ctx):
     await ctx.once(lambda: act("charge"), key="k")
 
 
+async def key_for_two_wrappers(ctx):
+    def bound_to(what):
+        return functools.wraps(act)(lambda: act(what))
+
+    for what in "refund", "charge":
+        await ctx.once(bound_to(what), key="k")
+
+
+async def draw_in_step(ctx):
+    await ctx.step(random.Random.random, await ctx.random())
+
+
+async def fill_buffer(ctx):
+    async def download(buffer):
+        await asyncio.sleep(1)
+        buffer.write(b"report")
+
+    await asyncio.gather(ctx.step(download, io.BytesIO()), ctx.sleep(1))
+
+
 async def attempt(ctx):
     return ctx.attempt
 
@@ -105,6 +128,10 @@ MISTAKES = [
     (lambda ctx: ctx.step(object), "object"),
     (lambda ctx: ctx.step(act, "a", Order()), "Order.id, whose default_factory"),
     (lambda ctx: ctx.step(list, iter("ab")), "an iterator"),
+    (lambda ctx: ctx.step({1, 2}.pop), "changed its object"),
+    (draw_in_step, "changed its argument"),
+    (fill_buffer, "changed its argument 'buffer'"),
+    (key_for_two_wrappers, "already belongs to an effect"),
     (checkpoint_first, "ctx.restart"),
     (checkpoint_last, "ctx.restart"),
     (key_for_two_effects, "already belongs to an effect"),
@@ -174,6 +201,7 @@ async def test_what_a_replay_can_repeat_is_no_mistake(app):
         await ctx.step(act, "order", Order(id=await ctx.uuid()), ctx)
         await ctx.once(world.ledger.append, "b", key="b")
         await ctx.step(bool, ctx.fence)
+        await ctx.step(random.choice, "ab")
         await ctx.wait("go")
         return found
 
@@ -205,3 +233,12 @@ async def test_a_checkpoint_works_without_durable_calls(app):
     world.outages["end"] = 2
     await app.deploy(count)
     assert await app.result() == "end 3"
+
+
+async def test_a_lambda_in_a_thread_needs_a_key(app):
+    async def anonymous(ctx):
+        await ctx.step(asyncio.to_thread, lambda: act("a"))
+
+    await app.deploy(anonymous)
+    assert "Give the call a key" in await app.parked()
+    assert world.ledger == []

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import anyio
 import pytest
 
-from tests.support.strict import act, slowly, world
+from tests.support.strict import act, slowly, world, write
 
 
 @pytest.mark.parametrize("strict", [False, True])
@@ -139,3 +139,54 @@ async def test_an_equal_effect_shares_its_outcome_and_an_equal_step_does_not(app
     await app.signal()
     await app.result()
     assert world.ledger == ["effect", "step", "step"]
+
+
+@pytest.mark.parametrize("collect", [list, iter])
+async def test_as_completed_starts_its_coroutines_in_the_same_order(app, collect):
+    async def label_all(ctx):
+        permits = asyncio.Semaphore(2)
+
+        async def label(item):
+            async with permits:
+                return item, await ctx.uuid()
+
+        work = collect([label(item) for item in range(12)])
+        act("labels", sorted([await one for one in asyncio.as_completed(work)]))
+        await ctx.wait("go")
+
+    await app.deploy(label_all)
+    await app.signal()
+    await app.result()
+    assert world.ledger == world.ledger[:1] * 2
+
+
+async def test_the_tasks_that_wait_returns_keep_their_order(app):
+    async def save_all(ctx):
+        pending = {asyncio.create_task(ctx.step(str, item)) for item in range(20)}
+        while pending:
+            done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                await ctx.step(slowly, task.result(), 1)
+        await ctx.wait("go")
+
+    await app.deploy(save_all)
+    await app.signal()
+    await app.result()
+    assert sorted(map(int, world.ledger)) == list(range(20))
+
+
+async def test_a_changed_fan_out_behind_a_semaphore_parks_after_one_stall(app):
+    async def write_all(ctx, prompt):
+        permits = asyncio.Semaphore(1)
+
+        async def one(item):
+            async with permits:
+                await ctx.step(write, f"{prompt} {item}")
+
+        await asyncio.gather(one(1), one(2))
+        await ctx.wait("go")
+
+    await app.deploy(write_all, "old")
+    await app.deploy(write_all, "new")
+    await app.signal()
+    assert "another value for its argument 'prompt'" in await app.parked()

@@ -1,0 +1,74 @@
+"""Makes the order of a handler's tasks the same in every replay.
+
+asyncio keeps tasks and coroutines in sets, whose order follows their addresses. That order decides
+which coroutine `as_completed` starts first, and how the handler iterates over what `wait`
+returns."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Sequence
+from contextlib import suppress
+from types import FrameType
+from typing import Any, Final
+
+from agentnode.replay.strict.data import Reader, UnusableError
+
+_FACTORY_DEPTH: Final = 8  # the frames between a task factory and `as_completed`
+_MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
+
+
+class NumberedTask(asyncio.Task[Any]):
+    """A task whose hash is a given number."""
+
+    def __init__(self, work: Any, number: int, **options: Any) -> None:
+        self._number = number
+        super().__init__(work, **options)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
+def as_completed_in(frame: FrameType | None) -> FrameType | None:
+    """Return the frame of the `as_completed` that is creating a task, if it is."""
+    for _ in range(_FACTORY_DEPTH):
+        if frame is None or frame.f_code is asyncio.as_completed.__code__:
+            return frame
+        if not str(frame.f_globals.get("__name__")).startswith(_MACHINERY):
+            return None
+        frame = frame.f_back
+    return None
+
+
+class Batch:
+    """The coroutines of one `as_completed`. Its tasks take them in the order of its argument, or
+    in that of their data if the argument has none."""
+
+    def __init__(self, frame: FrameType) -> None:
+        self.frame: FrameType | None = frame
+        given = frame.f_locals.get("fs")
+        listed = given if isinstance(given, Sequence) else ()
+        self._positions = {id(one): at for at, one in enumerate(listed)}
+        self._works: list[Any] = []
+
+    def add(self, work: Any) -> Any:
+        """Return the coroutine for the task that was to run `work`."""
+        self._works.append(work)
+        return self._run_next()
+
+    async def _run_next(self) -> Any:
+        if self.frame is not None:
+            self.frame = None
+            self._works.sort(key=self._key_of, reverse=True)
+        return await self._works.pop()
+
+    def _key_of(self, work: Any) -> tuple[int, str]:
+        if id(work) not in self._positions and inspect.iscoroutine(work):
+            values = inspect.getcoroutinelocals(work)
+            arguments = {
+                name: values[name] for name in values if name not in work.cr_code.co_freevars
+            }
+            with suppress(UnusableError):
+                return 0, work.__qualname__ + Reader("").read(arguments).digest
+        return self._positions.get(id(work), 0), ""
