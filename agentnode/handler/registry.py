@@ -339,6 +339,11 @@ class Registry:
         return next(iter(self._handlers.values())) if len(self._handlers) == 1 else None
 
     @property
+    def _is_default_agent(self) -> bool:
+        """True for an `Agent` on the default rules. A plain registry has no `strict` option."""
+        return not self._strict and any(one.declaration is not None for one in self)
+
+    @property
     def types(self) -> list[str]:
         """The names and aliases of all handlers."""
         return list(self._by_type)

@@ -141,7 +141,9 @@ async def _run(handler: Handler, made: Attempt, previews: bool) -> Outcome | Non
     try:
         await run.load(durable_output=handler.durable_output)
         # Without recorded calls, the handler may do all its work outside steps.
-        is_new = previews and not (run.history.outcomes or run.history.failures)
+        has_records = run.history.outcomes or run.history.failures
+        is_new = previews and not (has_records or (run.is_strict and run.parks_on_change))
+        run.permanent = handler.permanent
         outcome = await (check_input if is_new else run_handler)(handler, run)
     except Exception as error:  # those of the handler become outcomes
         run.damage = error

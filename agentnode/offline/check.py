@@ -1,8 +1,9 @@
-"""The preview of a deploy: the verdicts for all unfinished runs, grouped by cause."""
+"""The preview of a deploy: the verdicts for all unfinished and dead runs, grouped by cause."""
 
 from __future__ import annotations
 
 import asyncio
+import inspect
 import re
 import shlex
 from collections import Counter
@@ -10,13 +11,18 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequ
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import starmap
 from typing import Final
 
+from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
+from agentnode.handler.rules import shows_strict_rules
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
-from coord.client import Client, NotFoundError, PermissionDeniedError
+from agentnode.ownership.declared import Declared
+from agentnode.replay.strict.run import STRICT_LEVEL
+from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager
 from coord.client.runs.recordings import (
@@ -35,6 +41,7 @@ _CONCURRENT_RUNS: Final = 32
 _MAX_CAUSES: Final = 200
 _OTHER_CAUSES: Final = "other causes"
 _PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
+_UNREADABLE: Final = (RecordingError, NotFoundError, PermissionDeniedError)
 
 _Job = Callable[[], Awaitable[None]]
 
@@ -50,22 +57,11 @@ class Group:
 
 
 @dataclass(slots=True)
-class Report:
-    """The runs by verdict. `groups` has those that do not simply continue. If the check
-    was asked to keep, each parked run has a plan, or is excluded for a reason."""
+class Runs:
+    """Runs by verdict. `groups` has those that do not simply continue."""
 
     counts: Counter[Verdict] = field(default_factory=Counter)
     groups: dict[tuple[str, str, str], Group] = field(default_factory=dict)
-    warnings: list[str] = field(default_factory=list)
-    held_back: list[str] = field(default_factory=list)  # why, for each declaration
-    plans: dict[str, Plan] = field(default_factory=dict)
-    excluded: dict[str, str] = field(default_factory=dict)
-
-    @property
-    def is_safe(self) -> bool:
-        """True if no run or declaration is known to be stopped by the deploy."""
-        counts = self.counts
-        return not (counts["parked"] or counts["failed"] or counts["unhandled"] or self.held_back)
 
     def add(self, task_id: str, task_type: str, found: Preview) -> None:
         """Count a run."""
@@ -80,10 +76,34 @@ class Report:
 
 
 @dataclass(slots=True)
+class Report(Runs):
+    """`dead` has the dead runs whose verdicts do not count for the result. If the check was asked
+    to keep, each parked run has a plan, or is excluded for a reason."""
+
+    dead: Runs = field(default_factory=Runs)
+    errors: list[str] = field(default_factory=list)  # what is certain to stop a strict agent
+    warnings: list[str] = field(default_factory=list)
+    held_back: list[str] = field(default_factory=list)  # why, for each declaration
+    plans: dict[str, Plan] = field(default_factory=dict)
+    excluded: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def is_safe(self) -> bool:
+        """True if no run or declaration is known to be stopped by the deploy."""
+        return self.is_safe_after(kept=0)
+
+    def is_safe_after(self, *, kept: int) -> bool:
+        """Return the same once some of the parked runs are resolved."""
+        counts = self.counts
+        is_stopped = counts["parked"] > kept or counts["failed"] or counts["unhandled"]
+        return not (is_stopped or self.held_back or self.errors)
+
+
+@dataclass(slots=True)
 class Check:
-    """One check. Without `types`, it covers all tasks of the queues. It skips runs that are pinned
-    to another version, unless that is in `moved`. With `keep`, it also plans the decisions for the
-    runs that would be parked. It never writes."""
+    """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
+    runs that are pinned to another version, unless that is in `moved`. With `keep`, it also plans
+    the decisions for the runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -97,6 +117,7 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.report.warnings += nondeterminism_warnings(self.registry)
+        await self._check_strict_rules()
         is_moving = await self._check_owners()
         total, running = await self._count(is_moving=is_moving), set[asyncio.Future[None]]()
 
@@ -105,7 +126,8 @@ class Check:
                 done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
                 running.difference_update(done)
                 await asyncio.gather(*done)
-                on_progress(checked := self.report.counts.total(), max(checked, total))
+                checked = self.report.counts.total() + self.report.dead.counts.total()
+                on_progress(checked, max(checked, total))
 
         try:
             async for job in self._jobs():
@@ -117,9 +139,28 @@ class Check:
                 one.cancel()
         return self.report
 
+    async def _check_strict_rules(self) -> None:
+        report, is_strict = self.report, self.registry._strict
+        for one in (
+            rejections_in(self.registry) if is_strict or self.registry._is_default_agent else ()
+        ):
+            if is_strict and one.is_certain:
+                report.errors.append(f"{one.place}: a strict run stops here: {one.text}")
+            else:
+                verb = "would" if one.is_certain else "may"
+                report.warnings.append(f"{one.place}: strict=True {verb} reject this: {one.text}")
+        with suppress(PermissionDeniedError, UnimplementedError):
+            if is_strict and (await self.client.cluster.level()).level < STRICT_LEVEL:
+                report.errors.append(
+                    f"strict=True needs feature level {STRICT_LEVEL}, so new runs would wait in"
+                    " their queues: upgrade every node, then run `coord cluster level raise`"
+                )
+
     async def _check_owners(self) -> bool:
         """Return whether a declaration may be moving to another queue."""
-        held, left, possible_moves, former_queues = await self.registry._owners.preview(self.client)
+        found = await self.registry._owners.preview(self.client)
+        held, left, possible_moves, former_queues, unnamed = found
+        self.report.warnings += starmap(_unnamed_warning, unnamed.items())
         self.report.held_back += map(str, held)
         if not held:
             self.report.warnings += [f"{one.message}. {one.advice}" for one in left]
@@ -154,13 +195,13 @@ class Check:
                     raise
                 self.report.warnings.append(f"queue {queue!r} does not exist in this namespace")
             else:
-                total += info.ready + info.scheduled + info.claimed + info.suspended
+                total += info.ready + info.scheduled + info.claimed + info.suspended + info.dead
         return total
 
     async def _jobs(self) -> AsyncIterator[_Job]:
         for queue in self.queues:
             with suppress(NotFoundError):  # a new queue, which `_count` has reported
-                async for info in unfinished_tasks(self.client, queue):
+                async for info in unfinished_tasks(self.client, queue, with_dead=True):
                     if not self.types or info.spec.type in self.types:
                         yield partial(self._check_task, info)
         for name, agent in self.registry.mailboxes.items():
@@ -171,11 +212,36 @@ class Check:
 
     async def _check_task(self, info: TaskInfo) -> None:
         version = pinned_version(info)
+        runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
-        else:
+        elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))
-        self.report.add(info.task_id, info.spec.type, found)
+        else:
+            found, runs = await self._preview_retry(info)
+        runs.add(info.task_id, info.spec.type, found)
+
+    async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
+        """Return what a retry of a dead run would do, and where that counts. It fails the check if
+        the code stops a strict run, other than with the error that the run has died of. The cluster
+        takes no decision about a dead run, so with `keep`, being parked is accepted."""
+        try:
+            dead = await recording_of(self.client, info)
+            claim = dead.claim._replace(attempt=1, lost_leases=0)
+            retried = dead._replace(claim=claim, state="ready")
+            found = await preview(self.registry, retried, self.client, self.timeout_s)
+        except _UNREADABLE as error:
+            return _unreadable(error), self.report.dead
+        is_stopped = {
+            "parked": not self.keep,
+            "failed": found.cause not in dead.error,
+            "unhandled": True,
+        }.get(found.verdict)
+        if is_stopped and shows_strict_rules(claim):
+            return found._replace(
+                cause=f"it is dead, and after a retry, {found.cause}"
+            ), self.report
+        return found, self.report.dead
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:
         try:
@@ -183,8 +249,8 @@ class Check:
             found = await preview(self.registry, recording, self.client, self.timeout_s)
             if self.keep and found.verdict == "parked":
                 await self._plan(recording, found)
-        except (RecordingError, NotFoundError, PermissionDeniedError) as error:
-            return Preview("undecided", f"the run cannot be read: {error}")
+        except _UNREADABLE as error:
+            return _unreadable(error)
         return found
 
     async def _plan(self, recording: Recording, found: Preview) -> None:
@@ -218,3 +284,16 @@ class Check:
             return Recording(claim, "ready").with_journal(found.journal[:1])
 
         self.report.add(task_id, task_type, await self._preview(state()))
+
+
+def _unreadable(error: Exception) -> Preview:
+    return Preview("undecided", f"the run cannot be read: {error}")
+
+
+def _unnamed_warning(one: Declared, name: str) -> str:
+    code = getattr(inspect.unwrap(one.code), "__code__", None)
+    place = "" if code is None else f"{code.co_filename}:{code.co_firstlineno}: "
+    return (
+        f"{place}strict=True would reject this: the {one.kind.word} of {one.function!r} does not"
+        f" name its stored data. Pass {one.kind.option}={name!r} to {one.kind.declared_by}"
+    )

@@ -125,10 +125,10 @@ def check(
     token: Token = "",
     namespace: Namespace = "",
 ) -> None:
-    """Preview a deploy: replay all unfinished runs through local code.
+    """Preview a deploy: replay all unfinished and dead runs through local code.
 
     No step or effect runs, but the code outside steps does. Exits with 1 if a run would be parked,
-    fail or have no handler."""
+    fail or have no handler. It also lists the code that strict=True rejects."""
     from agentnode.offline import commands
 
     if not (timeout_ms := parse_ms(run_timeout)):

@@ -92,10 +92,8 @@ async def keep(checked: Answer, endpoints: str, *, strict: bool, dry_run: bool) 
                         so_far = counted(kept, "task")
                         sys.stderr.write(f"{so_far} resolved; repeat the command for the rest\n")
                     raise
-    counts = report.counts
-    is_stopped = counts["parked"] > kept or counts["failed"] or counts["unhandled"]
     return Answer(
-        not (is_stopped or report.held_back or (strict and counts["undecided"])),
+        report.is_safe_after(kept=kept) and not (strict and report.counts["undecided"]),
         text.keep_text(report, failed, dry_run=dry_run),
         {**checked.json, "keep": text.keep_json(report, failed, dry_run=dry_run)},
     )

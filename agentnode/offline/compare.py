@@ -18,11 +18,13 @@ from agentnode.replay.calls import Kind
 from agentnode.replay.default.changes.facts import function_of
 from agentnode.replay.default.dry_run import DefaultDryRun
 from agentnode.replay.dry_run import DryRun, Made
+from agentnode.replay.history import BACKOFF_KEY
 from agentnode.replay.slots import address_in
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
+from coord.client.runs.tries import try_in
 from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 _DROP_HINT: Final = "drop;"
@@ -183,6 +185,9 @@ class _Comparison:
     def _has_reached_its_wait(self) -> bool:
         left, waits = self._recording.claim.handover, self._run.unrecorded
         key = left.wait_key if left else ""
+        if key.startswith(BACKOFF_KEY):
+            retried = {found.label for one in self._recording.journal if (found := try_in(one))}
+            return any(one.slot.address.label in retried for one in waits)
         return any(one.call.kind is Kind.WAIT and key in ("", one.slot.key) for one in waits)
 
     def _other_end(self) -> Difference | None:

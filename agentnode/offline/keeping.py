@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.handler.registry import Registry
+from agentnode.handler.rules import shows_strict_rules
 from agentnode.offline.preview import Preview, preview
 from coord.client import Client, CoordError, RunChange
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
@@ -59,10 +60,24 @@ async def plan_for(
         found = await preview(registry, recording, client, timeout_s)
     if found.verdict == "failed":
         raise NotKeptError(f"it would fail with the recorded outcomes: {found.cause}")
+    sent = _combined(notes) if shows_strict_rules(recording.claim) else notes
     return Plan(
-        [foreseen(task_id, note, entries) for note in notes],
+        [foreseen(task_id, note, entries) for note in sent],
         [change_in(task_id, 0, note, brief) for note in notes],
     )
+
+
+def _combined(notes: list[str]) -> list[str]:
+    """Join a strict run's notes about records into one. The first decision wakes a parked run, and
+    its worker would park it again before it sees the second."""
+    parts = [json.loads(one) for one in notes]
+    if not all("kept" in one or "skipped" in one for one in parts):
+        return notes  # a decision that accepts a reason needs a note of its own
+    whole = parts[0]
+    for one in parts[1:]:
+        whole |= {name: whole.get(name, {}) | one.get(name, {}) for name in ("kept", "names")}
+        whole |= {name: whole.get(name, []) + one.get(name, []) for name in ("skipped", "pairs")}
+    return [json.dumps(whole)]
 
 
 def _with_decision(recording: Recording, note: str) -> Recording:

@@ -8,7 +8,6 @@ from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.replay.calls import Kind
-from agentnode.replay.default.changes.rounds import REPLAYS_AGAIN
 from agentnode.replay.dry_run import DryRun
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
@@ -46,7 +45,7 @@ def _judged(made: Attempt) -> Preview:
     run, outcome = made.run, made.outcome
     if made.obstacle:
         return Preview("undecided", made.obstacle)
-    if isinstance(outcome, Unhandled) and outcome.reason == REPLAYS_AGAIN:
+    if isinstance(outcome, Unhandled) and outcome.delay_ms:  # a worker would replay it again
         return Preview("undecided", outcome.reason)
     if isinstance(outcome, Unhandled):
         return Preview("parked", outcome.reason, run.note_of())

@@ -9,7 +9,7 @@ from dataclasses import asdict
 from typing import Any, Final, get_args
 
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.offline.check import Group, Report
+from agentnode.offline.check import Group, Report, Runs
 from agentnode.offline.compare import Replayed, name_in
 from agentnode.offline.preview import Verdict
 from coord.client import CoordError
@@ -88,28 +88,44 @@ def replay_json(recording: Recording, found: Replayed) -> dict[str, Any]:
 def check_text(report: Report, queues: Sequence[str], module: str) -> str:
     """Return the counts of a check, each with its causes."""
     lines = [f"Checked {counted(report.counts.total(), 'run')} in {', '.join(queues)}."]
-    groups = _sorted(report)
-    for verdict, words in _WORDS.items():
-        if report.counts[verdict] or verdict in ("continue", "parked"):
-            lines.append(f"{report.counts[verdict]} {words}")
-        for one in (one for one in groups if one.verdict == verdict):
-            lines.append(f"  {len(one.task_ids)} x {one.type}: {' '.join(one.cause.split())}")
-            lines.append(f"      {_some(one.task_ids)}")
-    lines += [f"Error: {one}" for one in report.held_back]
+    lines += _verdict_lines(report, always=("continue", "parked"))
+    if dead := report.dead.counts.total():
+        lines.append(f"Also checked {counted(dead, 'dead run')}. After a retry:")
+        lines += _verdict_lines(report.dead)
+    groups = [*_sorted(report), *_sorted(report.dead)]
+    lines += [f"Error: {one}" for one in (*report.held_back, *report.errors)]
     lines += [f"Warning: {one}" for one in report.warnings]
     if first := next((one for one in groups if one.verdict not in ("skipped", "unhandled")), None):
         lines.append(f"To see a difference, run: agentnode replay {module} {first.task_ids[0]}")
     return "\n".join(map(escape_line, lines))
 
 
+def _verdict_lines(runs: Runs, always: Sequence[Verdict] = ()) -> Iterator[str]:
+    groups = _sorted(runs)
+    for verdict, words in _WORDS.items():
+        if runs.counts[verdict] or verdict in always:
+            yield f"{runs.counts[verdict]} {words}"
+        for one in (one for one in groups if one.verdict == verdict):
+            yield f"  {len(one.task_ids)} x {one.type}: {' '.join(one.cause.split())}"
+            yield f"      {_some(one.task_ids)}"
+
+
+def _runs_json(runs: Runs) -> dict[str, Any]:
+    return {
+        "checked": runs.counts.total(),
+        **{verdict: runs.counts[verdict] for verdict in get_args(Verdict)},
+        "causes": [asdict(one) for one in _sorted(runs)],
+    }
+
+
 def check_json(report: Report, queues: Sequence[str]) -> dict[str, Any]:
     """Return the result of a check for programs."""
     return {
         "queues": list(queues),
-        "checked": report.counts.total(),
-        **{verdict: report.counts[verdict] for verdict in get_args(Verdict)},
-        "causes": [asdict(one) for one in _sorted(report)],
+        **_runs_json(report),
+        "dead": _runs_json(report.dead),
         "held_back": report.held_back,
+        "errors": report.errors,
         "warnings": report.warnings,
     }
 
@@ -151,9 +167,9 @@ def keep_json(report: Report, failed: dict[str, CoordError], *, dry_run: bool) -
     }
 
 
-def _sorted(report: Report) -> list[Group]:
+def _sorted(runs: Runs) -> list[Group]:
     order = list(_WORDS)
-    return sorted(report.groups.values(), key=lambda o: (order.index(o.verdict), -len(o.task_ids)))
+    return sorted(runs.groups.values(), key=lambda o: (order.index(o.verdict), -len(o.task_ids)))
 
 
 def _some(names: Sequence[str]) -> str:

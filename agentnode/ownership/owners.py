@@ -47,6 +47,7 @@ class Preview(NamedTuple):
     left: list[Unowned]
     possible_moves: list[str]
     former_queues: set[str]
+    unnamed: dict[Declared, str]  # the names that a strict agent would have to pass
 
 
 @dataclass
@@ -106,15 +107,20 @@ class Owners:
         """Return what a deploy of this code would do, without writing. Raises CoordError."""
         record = await read_record(client) or Record()
         decision = Decision(self._program(None), Cluster(client, record.owners))
-        outcomes = (await decision.make()).values()
-        held, left = [one for one in outcomes if isinstance(one, HeldBackError)], []
+        outcomes = await decision.make()
+        held, left = [one for one in outcomes.values() if isinstance(one, HeldBackError)], []
         for owner in {one[:3]: one for one in record.owners}.values():
             if self._has_dropped(decision, owner) and not owner.is_dropped:
                 kind = next(one for one in KINDS if one.word == owner.kind)
                 if owner.name in (await decision.cluster.stored(kind, owner.scope, ()) or ()):
                     left.append(unowned_text(kind, owner))
         moves = [_move_warning(*pair) for pair in decision.possible_moves.items()]
-        return Preview(held, left, moves, _former_queues(decision))
+        unnamed = {
+            one: name
+            for one, name in outcomes.items()
+            if isinstance(name, str) and not one.explicit
+        }
+        return Preview(held, left, moves, _former_queues(decision), unnamed)
 
     async def _update(
         self, client: Client, known: _Known, asked: Declared | None, *, is_preview: bool

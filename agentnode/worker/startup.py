@@ -74,8 +74,8 @@ def warn_of_nondeterminism(registry: Registry | None) -> None:
 
 
 def recommend_strict_rules(registry: Registry | None) -> None:
-    """Log the advice for an `Agent` on the default rules. A plain `Registry` has no such option."""
-    if any(one.declaration is not None and not one.strict for one in registry or ()):
+    """Log the advice for an `Agent` on the default rules."""
+    if registry is not None and registry._is_default_agent:
         get_logger("agentnode.worker").info(_RECOMMENDATION)
 
 

@@ -36,7 +36,7 @@ class Function:
     def __init__(
         self, node: Definition, outer: Function | FunctionType, owner: object = None
     ) -> None:
-        self.node, self._outer = node, outer
+        self.node, self._outer, self.owner = node, outer, owner
         self.file: str = outer.file if isinstance(outer, Function) else outer.__code__.co_filename
         self._bindings: dict[str, list[object]] = defaultdict(list)
         signature = node.args
@@ -55,6 +55,41 @@ class Function:
     @property
     def takes_context(self) -> bool:
         return any(self._bindings[one.arg] == [CONTEXT] for one in self.parameters)
+
+    @functools.cached_property
+    def parents(self) -> dict[ast.AST, ast.AST]:
+        """The node that contains each node, including those of inner functions."""
+        return {child: one for one in ast.walk(self.node) for child in ast.iter_child_nodes(one)}
+
+    def binder_of(self, name: str) -> Function | None:
+        """Return the function whose variable a name is, if that is this one or encloses it."""
+        is_nonlocal = any(isinstance(one, ast.Nonlocal) and name in one.names for one in self.nodes)
+        if name in self._bindings and not is_nonlocal:
+            return self
+        return self._outer.binder_of(name) if isinstance(self._outer, Function) else None
+
+    def captures(self, name: str) -> bool:
+        """Return whether a name is a variable of an enclosing function."""
+        if (binder := self.binder_of(name)) is not None:
+            return binder is not self
+        outer = self._outer
+        return (
+            outer.captures(name)
+            if isinstance(outer, Function)
+            else name in outer.__code__.co_freevars
+        )
+
+    def assigned_to(self, name: str) -> list[ast.expr]:
+        """Return the annotations and the values that this function gives a variable, or an
+        attribute such as `self.items`."""
+        found = [one.annotation for one in self.parameters if one.arg == name]
+        for node in self.nodes:
+            match node:
+                case ast.Assign(targets=[target]) if ast.unparse(target) == name:
+                    found.append(node.value)
+                case ast.AnnAssign(target=target) if ast.unparse(target) == name:
+                    found.append(node.annotation)
+        return [one for one in found if one is not None]
 
     def _bind_variables(self) -> None:
         values: dict[ast.AST, ast.expr | None] = {}

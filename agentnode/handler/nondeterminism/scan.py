@@ -6,34 +6,24 @@ that is only passed on, as to `ctx.step`, is not followed. When in doubt, it rep
 from __future__ import annotations
 
 import ast
-import functools
-import inspect
-import sysconfig
 from collections.abc import Iterator
-from types import FunctionType, MethodType
 from typing import Final, NamedTuple
 
 from agentnode.base.logs import get_logger
+from agentnode.handler.nondeterminism.application import (
+    DURABLE,
+    MAX_FUNCTIONS,
+    Application,
+    is_passed_to_step,
+)
 from agentnode.handler.nondeterminism.names import (
     CONTEXT,
     Function,
-    Instance,
-    definition_of,
-    member,
 )
 from agentnode.handler.nondeterminism.sources import SECRET, replacement_for
-from agentnode.handler.registry import Handler, Registry, RegistryForm
+from agentnode.handler.registry import Handler, Registry
 
-_MAX_FUNCTIONS: Final = 200  # for one handler
-_MAX_WRAPPERS: Final = 16
 _SHOWN_PLACES: Final = 5
-_DURABLE: Final = frozenset(
-    {
-        *("step", "once", "now", "uuid", "random", "patched", "board", "call", "start"),
-        *("wait", "wait_any", "sleep", "approve", "send", "broadcast", "publish", "reply"),
-        *("receive", "receive_message", "receive_batch", "request"),
-    }
-)
 # A value that only reaches these functions cannot change the path of a replay.
 _SINKS: Final = frozenset(
     {"print", "debug", "info", "warning", "error", "exception", "critical", "observe", "sleep"}
@@ -76,12 +66,6 @@ def _warning(handler: Handler, reads: list[_Read]) -> str:
     )
 
 
-@functools.cache
-def _library_folders() -> tuple[str, ...]:
-    paths = sysconfig.get_paths()
-    return tuple({paths[name] for name in ("stdlib", "platstdlib", "purelib", "platlib")})
-
-
 class _Scan:
     """The `reads` of one handler, and whether it makes durable calls."""
 
@@ -89,51 +73,15 @@ class _Scan:
         self.reads: list[_Read] = []
         self.is_durable = False
         self._seen: set[ast.AST] = set()
-        # The application may be installed among its libraries.
-        module = getattr(inspect.unwrap(handler.function), "__module__", None) or ""
-        self._package = module.partition(".")[0]
-        function = self._source_of(handler.function)
-        if function is not None:
-            if isinstance(handler.form, RegistryForm) and len(function.parameters) > 1:
-                function.bind(function.parameters[-1].arg, CONTEXT)
-            self._visit(function)
-
-    def _source_of(self, called: object) -> Function | None:
-        """Return the user's function that a call runs, looking through libraries' decorators."""
-        owner = None
-        for _ in range(_MAX_WRAPPERS):
-            if called is None or type(called) is Function:
-                return called
-            if type(called) is MethodType:
-                owner, called = called.__self__, called.__func__
-            elif type(called) is functools.partial:
-                called = called.func
-            elif type(called) is FunctionType and self._is_users(called):
-                node = definition_of(called)
-                return None if node is None else Function(node, called, owner)
-            elif issubclass(type(called), type):
-                called = member(Instance(called), "__init__")  # type: ignore[arg-type]
-            else:
-                wrapped = member(called, "__wrapped__")
-                is_plain = wrapped is not None or type(called) is FunctionType
-                called = wrapped if is_plain else member(called, "__call__")
-        return None
-
-    def _is_users(self, function: FunctionType) -> bool:
-        package = str(function.__globals__.get("__name__")).partition(".")[0]
-        if package in ("agentnode", "coord"):
-            return False
-        file = function.__code__.co_filename
-        is_installed = file.startswith(_library_folders()) or "-packages/" in file
-        return package == self._package or not is_installed
+        self._application = application = Application(handler)
+        if application.entry is not None:
+            self._visit(application.entry)
 
     def _visit(self, function: Function) -> None:
-        if function.node in self._seen or len(self._seen) >= _MAX_FUNCTIONS:
+        if function.node in self._seen or len(self._seen) >= MAX_FUNCTIONS:
             return
         self._seen.add(function.node)
-        parents = {
-            child: node for node in ast.walk(function.node) for child in ast.iter_child_nodes(node)
-        }
+        parents = function.parents
         self.is_durable |= any(self._durable_uses(function, parents))
         for node in function.nodes:
             if not isinstance(node, ast.Call):
@@ -144,9 +92,9 @@ class _Scan:
                 if not _is_only_reported(node, function, parents):
                     place = f"{function.file}:{node.lineno}"
                     self.reads.append(_Read(ast.unparse(node.func), place, replacement))
-            elif (helper := self._source_of(called)) is not None:
+            elif (helper := self._application.source_of(called)) is not None:
                 is_async = isinstance(helper.node, ast.AsyncFunctionDef)
-                if is_async and _is_passed_to_step(node, parents):
+                if is_async and is_passed_to_step(node, parents):
                     continue
                 if _gets_context(node, function) or not _is_only_reported(node, function, parents):
                     self._visit(helper)
@@ -160,9 +108,9 @@ class _Scan:
                 continue
             user = parents[parent] if isinstance(parent, ast.keyword) else parent
             if isinstance(user, ast.Attribute):
-                yield user.attr in _DURABLE
+                yield user.attr in DURABLE
             elif isinstance(user, ast.Call):
-                helper = self._source_of(function.resolve(user.func))
+                helper = self._application.source_of(function.resolve(user.func))
                 yield helper is None or not helper.takes_context
             elif isinstance(user, ast.Assign):
                 yield not isinstance(user.targets[0], ast.Name)
@@ -171,14 +119,6 @@ class _Scan:
 def _gets_context(call: ast.Call, function: Function) -> bool:
     arguments = [*call.args, *(one.value for one in call.keywords)]
     return any(function.resolve(one) is CONTEXT for one in arguments)
-
-
-def _is_passed_to_step(call: ast.Call, parents: dict[ast.AST, ast.AST]) -> bool:
-    """The coroutine in `ctx.step(asyncio.wait_for, fetch(), 5)` runs inside the step."""
-    match parents[call]:
-        case ast.Call(func=ast.Attribute(attr="step" | "once")):
-            return True
-    return False
 
 
 def _is_only_reported(

@@ -89,11 +89,12 @@ async def read_recording(client: Client, task_id: str, turns_back: int = 0) -> R
     return found._replace(claim=found.claim._replace(payload=payload))
 
 
-async def unfinished_tasks(client: Client, queue: str) -> AsyncIterator[pb.TaskInfo]:
+async def unfinished_tasks(
+    client: Client, queue: str, *, with_dead: bool = False
+) -> AsyncIterator[pb.TaskInfo]:
     """Yield the tasks of a queue that are unfinished now, for `recording_of`."""
-    request = pb.ListTasksRequest(
-        queue=queue, states=_UNFINISHED, with_claim=True, accept_pointers=True
-    )
+    states = [*_UNFINISHED, *[pb.TaskState.Name(TaskState.DEAD)] * with_dead]
+    request = pb.ListTasksRequest(queue=queue, states=states, with_claim=True, accept_pointers=True)
     pager, last = Pager(client._core, None), 0
     async for reply in pager.pages(LIST_TASKS, request, "tasks", after_task_id="task_id"):
         last = last or reply.header.revision

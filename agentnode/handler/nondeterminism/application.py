@@ -1,0 +1,84 @@
+"""The user's code that a handler reaches, as opposed to that of libraries."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import inspect
+import sysconfig
+from types import FunctionType, MethodType
+from typing import Final
+
+from agentnode.handler.nondeterminism.names import (
+    CONTEXT,
+    Function,
+    Instance,
+    definition_of,
+    member,
+)
+from agentnode.handler.registry import Handler, RegistryForm
+
+MAX_FUNCTIONS: Final = 200  # that a scan reads for one handler
+DURABLE: Final = frozenset(
+    {
+        *("step", "once", "now", "uuid", "random", "patched", "board", "call", "start"),
+        *("wait", "wait_any", "sleep", "approve", "send", "broadcast", "publish", "reply"),
+        *("receive", "receive_message", "receive_batch", "request"),
+    }
+)
+_MAX_WRAPPERS: Final = 16
+
+
+class Application:
+    """`entry` is the handler's function, or None if its source is not available."""
+
+    def __init__(self, handler: Handler) -> None:
+        # The application may be installed among its libraries.
+        module = getattr(inspect.unwrap(handler.function), "__module__", None) or ""
+        self.package = module.partition(".")[0]
+        self.entry = entry = self.source_of(handler.function)
+        if entry and isinstance(handler.form, RegistryForm) and len(entry.parameters) > 1:
+            entry.bind(entry.parameters[-1].arg, CONTEXT)
+
+    def source_of(self, called: object) -> Function | None:
+        """Return the user's function that a call runs, looking through libraries' decorators."""
+        owner = None
+        for _ in range(_MAX_WRAPPERS):
+            if called is None or type(called) is Function:
+                return called
+            if type(called) is MethodType:
+                owner, called = called.__self__, called.__func__
+            elif type(called) is functools.partial:
+                called = called.func
+            elif type(called) is FunctionType and self._is_users(called):
+                node = definition_of(called)
+                return None if node is None else Function(node, called, owner)
+            elif issubclass(type(called), type):
+                called = member(Instance(called), "__init__")  # type: ignore[arg-type]
+            else:
+                wrapped = member(called, "__wrapped__")
+                is_plain = wrapped is not None or type(called) is FunctionType
+                called = wrapped if is_plain else member(called, "__call__")
+        return None
+
+    def _is_users(self, function: FunctionType) -> bool:
+        package = str(function.__globals__.get("__name__")).partition(".")[0]
+        if package in ("agentnode", "coord"):
+            return False
+        file = function.__code__.co_filename
+        is_installed = file.startswith(_library_folders()) or "-packages/" in file
+        return package == self.package or not is_installed
+
+
+@functools.cache
+def _library_folders() -> tuple[str, ...]:
+    paths = sysconfig.get_paths()
+    return tuple({paths[name] for name in ("stdlib", "platstdlib", "purelib", "platlib")})
+
+
+def is_passed_to_step(call: ast.Call, parents: dict[ast.AST, ast.AST]) -> bool:
+    """The coroutine in `ctx.step(asyncio.wait_for, fetch(), 5)` runs inside the step."""
+    match parents[call]:
+        case ast.Call(func=ast.Attribute(attr="step" | "once")):
+            return True
+    return False
