@@ -192,7 +192,8 @@ class Tries:
             after_ms=round(self._pause_ms),
             error=self._error,
         )
-        content = json.dumps({"error": self._error, "next_at_ms": self._due_ms}).encode()
+        times = {"next_at_ms": self._due_ms, "after_ms": math.ceil(self._pause_ms)}
+        content = json.dumps({"error": self._error, **times}).encode()
         key = aside_key(self._subject, "try", self.count)
         await run.journal.write_in_order(JournalWrite(JournalState.STEP, key, content))
 

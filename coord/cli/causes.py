@@ -48,6 +48,8 @@ def _advice(failure: Failure) -> str:
         return f"`coord workflow explain {shlex.quote(top.workflow_id)}` shows how to continue"
     if len(commands) > 1:
         return ", then\n".join(commands)
+    if failure.is_final:
+        return f"{commands[0]} runs that step again; a plain retry only replays its failure"
     if failure.outcome is not None:
         return (
             f"{commands[0]} discards that outcome, and continues the run;\n"

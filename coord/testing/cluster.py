@@ -219,6 +219,7 @@ class LocalCluster:
         enter = self._stack.enter_context
         try:
             self._time = enter(self._new_time(loop).running())
+            self._time.why_stuck = self._replays.parked
             self._began_ms = self._time.now_ms
             enter(_seeded(self.seed))
             enter(lives.mortal_tasks(loop))

@@ -7,7 +7,7 @@ import zlib
 from collections import Counter
 from dataclasses import dataclass, field
 
-from agentnode.base.outcome import Done, Failed, Outcome, Restarted
+from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Unhandled
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.services import Observation
 from coord.client.journal_types import HINT_MARK
@@ -52,6 +52,13 @@ class Replays:
         run.follows_failure = _follows_failure(claim)
         self._runs.setdefault(f"{claim.task_id} ({claim.type})", []).append(run)
         return run
+
+    def parked(self) -> str:
+        """Describe a task whose last run was parked because its replay differs, or return ""."""
+        for task, (*_, last) in self._runs.items():
+            if isinstance(last.outcome, Unhandled) and last.outcome.changed:
+                return f"Task {task} was parked: {last.outcome.reason}"
+        return ""
 
     def check(self) -> None:
         """Raise AssertionError if a run has observed something else than those before it."""

@@ -70,6 +70,7 @@ class VirtualTime:
         self._sleepers = 0
         self._woken_ms = self.now_ms
         self._failure: BaseException | None = None
+        self.why_stuck: Callable[[], str] = str  # returns a likely cause, if one is known
 
     def time_s(self) -> float:
         """Return the time of the event loop."""
@@ -193,9 +194,12 @@ class VirtualTime:
         self._now_s = max(due_s, self.now_ms / 1_000)
         if not self._sleepers and self.now_ms - self._woken_ms > _ENDLESS_MS:
             self._woken_ms = self.now_ms
+            stuck = "a year of virtual time has passed and the test is still waiting"
+            if cause := self.why_stuck():
+                raise StuckTestError(f"{stuck}{_places(self._loop)}. {cause}")
             raise StuckTestError(
-                "a year of virtual time has passed and the test is still waiting, probably for a "
-                f"signal that is never sent or a task that no worker serves{_places(self._loop)}"
+                f"{stuck}, probably for a signal that is never sent or a task that no worker"
+                f" serves{_places(self._loop)}"
             )
 
 

@@ -24,6 +24,7 @@ from coord.client.journal_types import (
 )
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.inputs import StepInput, StepInputs
+from coord.client.runs.tries import failed_try, try_in
 from coord.common.terminal.text import gist
 
 _Row = tuple[object, ...]
@@ -114,7 +115,7 @@ def entry_row(entry: JournalEntry, given: StepInput | None = None) -> _Row:
     return (
         entry.number,
         *words,
-        entry.key,
+        f"{tried.label} (try {tried.number})" if (tried := try_in(entry)) else entry.key,
         _signal(entry),
         entry.attempt,
         entry.worker,
@@ -139,6 +140,8 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     if entry.stored_key.startswith(PARKED_KEY):
         with contextlib.suppress(ValueError, LookupError, TypeError):
             return _words(entry), str(json.loads(entry.outcome)["reason"])
+    if failed := failed_try(entry):
+        return ("step", "retried"), failed.error
     if entry.hint == OBSERVED_FAILURE_HINT:
         return ("step", "failed"), bytes_cell(entry.outcome)
     if entry.hint.startswith("failed;"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -11,7 +12,7 @@ from coord.cli.amounts import AMOUNT
 from coord.cli.causes import find_cause
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.history.views import FromHistory, pointing_to_history, show_run
-from coord.cli.output import note
+from coord.cli.output import Lines, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
@@ -37,6 +38,7 @@ from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument
 from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
 from coord.client.diagnosis.failures import has_failed
+from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -282,6 +284,11 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
             task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
         cause = await find_cause(client, task)
+        retries = await find_retries(client, task_id, found)
+    if retries:
+        found = replace(found, summary=summary_with(found, retries))
+        cause.facts["retrying"] = Lines("\n".join(one.summary for one in retries))
+        cause.json["retrying"] = [one.as_json() for one in retries]
     task = task if task is not None and has_failed(task) else None
     if cli.out.is_json:
         cli.out.json(explanation_json(task_id, found, task) | cause.json)

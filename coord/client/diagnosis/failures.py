@@ -64,6 +64,11 @@ class Failure(NamedTuple):
         return self.path[-1]
 
     @property
+    def is_final(self) -> bool:
+        """True if the handler has answered the failure of `call`, so a plain retry replays it."""
+        return self.outcome is not None and self.outcome is self.call
+
+    @property
     def error(self) -> str:
         """The first line of its error."""
         origin = self.origin
@@ -73,7 +78,8 @@ class Failure(NamedTuple):
     @property
     def place(self) -> str:
         """Where it failed: "in fetch (entry 3)". Empty if the journal does not say."""
-        places = [("in", self.call), ("after the recorded outcome of", self.outcome)]
+        outcome = None if self.is_final else self.outcome
+        places = [("in", self.call), ("after the recorded outcome of", outcome)]
         return ", ".join(
             f"{how} {call_name(one)} (entry {one.number})" for how, one in places if one
         )
@@ -87,6 +93,11 @@ class Failure(NamedTuple):
     @property
     def warning(self) -> str:
         """Why a retry may be wrong, or ""."""
+        if self.is_final:
+            return (
+                f"Task {id_of(self.origin)} has acted on this failure, for example with a refund."
+                " A retry does not undo that, so check its journal first"
+            )
         if not self.acted_on:
             return ""
         child = self.acted_on[0]
@@ -231,7 +242,9 @@ async def _journal(client: Client, task: Task) -> list[JournalEntry]:
 async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     entries = await _journal(client, task)
     failure = failure._replace(call=await failed_call(client, task, entries))
-    outcome = await fatal_outcome(client, task, entries, failure.call)
+    outcome = failure.call
+    if f"`coord task retry {task.task_id} --from" not in task.last_error:  # see `Failure.is_final`
+        outcome = await fatal_outcome(client, task, entries, failure.call)
     if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
             rerun = await client.tasks.preview_retry(task.task_id, outcome.number)

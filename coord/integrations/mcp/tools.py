@@ -26,6 +26,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.client.diagnosis.failures import diagnose_failure, has_failed
+from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import AnyRun, read_run
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.tasks.task_types import options_shown, type_warnings
@@ -307,6 +308,9 @@ class _Tools:
         found = await self._client.tasks.explain(task_id := task.task_id)
         facts = _task_json(task) | {"summary": found.summary, "reasons": list(found.reasons)}
         facts |= await self._cause(task)
+        if retries := await find_retries(self._client, task_id, found):
+            shown = [one.as_json() for one in retries]
+            facts |= {"summary": summary_with(found, retries), "retrying": shown}
         if task.state is TaskState.SUSPENDED:  # its last step often has the question
             entries = await self._client.journal.read(task_id, omit_outcomes=True)
             for step in [one for one in entries if one.state is JournalState.STEP][-1:]:

@@ -29,6 +29,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.client.diagnosis.failures import Failure, diagnose_failure
+from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.journal_types import CHANGED_REASON
@@ -164,9 +165,11 @@ class _Walk:
         if isinstance(task, str):
             task = await self._client.tasks.get(task, omit_payload=True, omit_large=True)
         why = await self._client.tasks.explain(task.task_id)
+        retries = await find_retries(self._client, task.task_id, why)
+        texts = [summary_with(why, retries), *[one.summary for one in retries]]
         link = Link(
             f"Task {task.task_id}" + (f" · {task.type}" if task.type else ""),
-            sentence(why.summary.removeprefix(f"Task {task.task_id}: ")),
+            " ".join(sentence(one.removeprefix(f"Task {task.task_id}: ")) for one in texts),
             self._url("task", id=task.task_id),
             self._task_remedies(task, why),
             tone=formats.tone(why.state),

@@ -37,12 +37,18 @@ def failure_links(visit: Visit, failure: Failure, first: Link | None = None) -> 
     links.append(run_link(visit, failure.origin, failure.error or f"It is {failure.origin.state}."))
     if first is not None:
         links[0] = replace(first, text=links[0].text) if len(links) > 1 else first
-        if failure.retried and (failure.outcome or len(failure.retried) > 1):
+        if (
+            failure.retried
+            and not failure.is_final
+            and (failure.outcome or len(failure.retried) > 1)
+        ):
             links[0] = _with(links[0], _retry(failure, failure.top))
-    if failure.call is not None:
+    if failure.call is not None and not failure.is_final:
         links.append(_step_link(visit, failure, failure.call, "This call raised the error."))
     if failure.outcome is not None:
         text = "The task failed after this outcome, and a plain retry replays it."
+        if failure.is_final:
+            text = "This call raised the error, and a plain retry only replays it."
         if failure.rerun is not None and not _needs_review(failure):
             steps = [f"{call_name(one)} (entry {one.number})" for one in failure.rerun.discards]
             text += f" A retry from here discards and repeats {', '.join(steps)}."

@@ -12,6 +12,7 @@ from coord.client.diagnosis.failures import has_failed
 from coord.client.runs.entries import note_of
 from coord.client.runs.input_reading import read_inputs
 from coord.client.runs.inputs import StepInputs
+from coord.client.runs.tries import failed_try
 from coord.client.tasks.recovery.rewinding import can_retry_from
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import if_available
@@ -62,6 +63,8 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
     if "failed" in (note_of(entry), step.note):
         title = "Error"
     outcome = outcome_content(entry.outcome or entry.detail.encode(), is_reply=title == "Reply")
+    if failed := failed_try(entry):
+        title, outcome = "Error", Content(failed.error.encode())
     chosen.sections.append((title, outcome, download() if entry.outcome else ""))
     if task.live and has_failed(task.live) and not task.turn and can_retry_from(entry):
         chosen.retry_url = visit.url("retry", id=task.id, entry=entry.number)

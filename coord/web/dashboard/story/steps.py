@@ -9,9 +9,10 @@ from typing import Final
 
 from coord.client import JournalEntry, JournalState, RunAttempt
 from coord.client.history.costs import ModelCall
-from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_discarded
+from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_aside, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.runs.entries import SHOWN_NOTES, adapter_call, is_internal, name_of, note_of
+from coord.client.runs.tries import try_in
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
 from coord.web.dashboard.timeline import Span
@@ -98,7 +99,9 @@ def _step_of(entry: JournalEntry) -> Step:
         note = ""
     elif turn := _GRAPH_TURN.fullmatch(name):
         kind, name = "graph", f"graph turn {int(turn[1]) + 1}"
-    elif note_of(entry) == "observed":
+    elif tried := try_in(entry):
+        name, note, tone = tried.step, f"try {tried.number} failed", "bad"
+    elif note_of(entry) == "observed" and not is_aside(entry):
         kind, name = "model", name.partition("#")[0]
         if entry.hint == OBSERVED_FAILURE_HINT:
             note, tone = _NOTES["failed"]
@@ -106,7 +109,7 @@ def _step_of(entry: JournalEntry) -> Step:
         tool = _TOOL.fullmatch(adapted)
         kind, name = ("tool", tool[1]) if tool else (kind, adapted)
     span = Span(entry.written_unix_ms, entry.written_unix_ms, tone)
-    return Step(entry, name, kind, note, span, is_internal(entry))
+    return Step(entry, name, kind, note, span, is_internal(entry) and not try_in(entry))
 
 
 def _join_approvals(steps: Iterable[Step]) -> None:
