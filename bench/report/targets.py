@@ -45,6 +45,7 @@ from bench.scenarios import (
     metrics,
     steps,
     streams,
+    strict_steps,
     tls,
     tuning,
     workflows,
@@ -463,6 +464,16 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Tasks of a map, times plain tasks", MAP, 0.8, "x", at_most=False),
     _value(0, "Memory of a workflow that waits for an approval", APPROVALS, 4_000, "bytes"),
     _value(0, "One step: times slower than a durable write", STEP, 2, "x"),
+    *[
+        _value(
+            0,
+            f"Strict step, {row}: worker's CPU time, times a default step's",
+            (strict_steps.NAME, row, "of_default"),
+            1,
+            "x",
+        )
+        for row in strict_steps.ROWS
+    ],
 )
 
 
