@@ -20,7 +20,7 @@ PROMPTS = (
 )
 QUESTIONS = 100
 
-agent = Agent(queue="evaluation")
+agent = Agent(queue="evaluation", strict=True)
 
 
 @dataclass(frozen=True)

@@ -25,7 +25,7 @@ SOAK_MS = 200  # at each share; a real rollout would watch its error rate for an
 USERS, ITEMS, GENRE = 300, 40, 5
 ROLLOUT = "recommender/rollout"
 
-agent = Agent(queue="recommender")
+agent = Agent(queue="recommender", strict=True)
 
 Model = dict[str, list[str]]  # the items to recommend after each item
 
@@ -133,7 +133,7 @@ async def roll_out(ctx: Context, candidate: Candidate) -> str:
     return f"{scores}, rolled out to {', '.join(f'{share}%' for share in SHARES)}"
 
 
-@agent.schedule("0 3 * * *", tz="Europe/Berlin", overlap="queue")
+@agent.schedule("0 3 * * *", name="retrain", tz="Europe/Berlin", overlap="queue")
 @agent.workflow(deadline=hours(6))
 def retrain() -> Node[str]:
     features = build_features.node(clean.node())

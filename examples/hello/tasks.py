@@ -17,7 +17,7 @@ from agentnode import (
     gather,
 )
 
-agent = Agent(queue="hello")
+agent = Agent(queue="hello", strict=True)
 
 
 @agent.task()
@@ -49,7 +49,7 @@ def announce(ctx: TaskContext, text: str) -> str:
         ctx.logger.info("announcement", text=text)
         return f"announced by attempt {ctx.attempt}"
 
-    return ctx.once("log", log)
+    return ctx.once(log, key="log")
 
 
 async def read(topic: str, part: str) -> str:

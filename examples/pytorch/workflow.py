@@ -15,7 +15,7 @@ from agentnode import Agent, Context, Node, PermanentError, Results
 from examples.pytorch import model
 from examples.training import barrier
 
-agent = Agent(queue="pytorch")
+agent = Agent(queue="pytorch", strict=True)
 
 STAGES = 4
 ROUNDS_PER_STAGE = 5

@@ -1,6 +1,6 @@
 """An agent that books orders. A booking is a side effect that retries must not repeat.
 
-agentnode run orders.py --queues orders
+agentnode run orders.py
 """
 
 from __future__ import annotations
@@ -9,16 +9,16 @@ import os
 import time
 from pathlib import Path
 
-from agentnode import Registry, TaskContext
+from agentnode import Agent, TaskContext
 
-registry = Registry()
+agent = Agent(queue="orders", strict=True)
 
 
-@registry.task("orders")
-def book(order: str, ctx: TaskContext) -> str:
+@agent.task()
+def book(ctx: TaskContext, order: str) -> str:
     """Pause briefly, then append the order to the file that ORDERS_FILE names."""
     time.sleep(float(os.environ.get("ORDERS_PAUSE_S", "0.05")))
-    return ctx.once("book", lambda: _book(order))
+    return ctx.once(_book, order, key="book")
 
 
 def _book(order: str) -> str:

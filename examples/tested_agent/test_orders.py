@@ -27,7 +27,7 @@ def agent(endpoints: str, orders: Path, pause_s: float = 0.05) -> Iterator[subpr
     each booking."""
     process = subprocess.Popen(
         [
-            *(sys.executable, "-m", "agentnode", "run", "orders.py", "--queues", "orders"),
+            *(sys.executable, "-m", "agentnode", "run", "orders.py"),
             *("--endpoints", endpoints, "--slots", "2", "--lease-ttl-ms", str(LEASE_MS)),
         ],
         cwd=HERE,
@@ -44,7 +44,9 @@ def agent(endpoints: str, orders: Path, pause_s: float = 0.05) -> Iterator[subpr
 def submit(client: Client, names: list[str]) -> list[str]:
     """Submit the orders. The idempotency key prevents duplicates if a call is retried."""
     return [
-        client.tasks.submit("orders", f'"{name}"'.encode(), idempotency_key=name).task_id
+        client.tasks.submit(
+            "orders", f'"{name}"'.encode(), type="book", idempotency_key=name
+        ).task_id
         for name in names
     ]
 

@@ -131,8 +131,8 @@ async def an_unpaid_trip_is_undone(cluster: LocalCluster) -> None:
 
 async def an_order_is_booked_at_most_once(cluster: LocalCluster) -> None:
     booked.clear()
-    cluster.work(orders.registry, queues=["orders"])
-    submitted = await cluster.client.tasks.submit("orders", b'"order-7"')
+    cluster.work(orders.agent)
+    submitted = await orders.book.submit("order-7")
     (task,) = await cluster.client.tasks.wait([submitted.task_id], timeout_ms=hours(1))
     if task.state is TaskState.COMPLETED:
         assert booked == ["order-7"]
