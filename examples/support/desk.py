@@ -30,7 +30,7 @@ from coord.integrations.sql import transaction
 from examples.support import books, mail, model, shop
 from examples.support.model import Message
 
-agent = Agent(queue="support", record_inputs=True, events_topic="support-events")
+agent = Agent(queue="support", strict=True, record_inputs=True, events_topic="support-events")
 
 TONE = "Answer briefly."
 APPROVAL_LIMIT = 20  # dollars; a larger refund needs a manager
@@ -90,7 +90,7 @@ TOOLS = [
 ]
 
 
-@chat_task(agent, history=5, labels={"customer": key("conversation")})
+@chat_task(agent, conversations="support", history=5, labels={"customer": key("conversation")})
 async def reply(ctx: Context, turn: Turn) -> None:
     await ctx.call(support, Chat(messages=turn.messages))
 
@@ -173,7 +173,9 @@ async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
     return offer.letter
 
 
-@agent.subscribe("support-events", retry=Retry(30, backoff_max_ms=600_000))
+@agent.subscribe(
+    "support-events", subscription="manager-mail", retry=Retry(30, backoff_max_ms=600_000)
+)
 def notify_manager(event: QueueEvent) -> None:
     if event.kind == "approval.pending":
         link = event.url(f"{os.environ['SUPPORT_URL']}/dashboard")

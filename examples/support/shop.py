@@ -10,6 +10,8 @@ import os
 import time
 from typing import Any
 
+from pydantic import SecretStr
+
 from agentnode import Client
 from examples.support import books, ledger
 
@@ -18,8 +20,8 @@ BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays bu
 SLOW_RESPONSE_S = 4  # under `chaos run`, so that faults hit between a payment and its record
 
 
-def secret() -> str:
-    return os.environ["SUPPORT_BANK_SECRET"]
+def secret() -> SecretStr:
+    return SecretStr(os.environ["SUPPORT_BANK_SECRET"])
 
 
 @functools.cache
@@ -51,7 +53,8 @@ async def transfer(client: Client, order: int, idempotency_key: str, reference: 
     ledger.write("paid", order, idempotency_key)
     await client.kv.put(f"{PAYMENTS}{order}/{idempotency_key}", str(order))
     event, now = json.dumps({"id": idempotency_key, "reference": reference}), int(time.time())
-    signature = hmac.new(secret().encode(), f"{now}.{event}".encode(), "sha256").hexdigest()
+    signing_key = secret().get_secret_value().encode()
+    signature = hmac.new(signing_key, f"{now}.{event}".encode(), "sha256").hexdigest()
     headers = {"Stripe-Signature": f"t={now},v1={signature}", "Content-Type": "application/json"}
     (await site().post("/bank/", content=event, headers=headers)).raise_for_status()
     if "CHAOS_DIR" in os.environ:

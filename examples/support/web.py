@@ -20,7 +20,8 @@ def create_app(dashboard_url: str = "/", word_delay_s: float = 0.1) -> Starlette
     app = Starlette()
     # There is no login: the server listens on this machine, where anyone can be any customer.
     app.mount("/chat", chat_app(desk.reply, authorize=lambda request, customer: customer))
-    app.mount("/bank", webhook_app(desk.bank_event, provider="stripe", secret=shop.secret()))
+    secret = shop.secret().get_secret_value()
+    app.mount("/bank", webhook_app(desk.bank_event, name="bank", provider="stripe", secret=secret))
     app.mount("/v1", scripted_model.create_app(word_delay_s))
     app.add_route("/", lambda _: FileResponse(Path(__file__).with_name("index.html")))
 

@@ -126,7 +126,7 @@ async def test_a_planted_bug_fails_the_run(
 
 
 async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
-    report = await run(9, SOURCE.replace("record_inputs=True", 'on_change="rerun"'))
+    report = await run(9, SOURCE.replace("strict=True", 'on_change="rerun"'))
     assert "order 90 was refunded without an approval" in report.wrong_refunds()
 
 
