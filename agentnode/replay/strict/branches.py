@@ -22,6 +22,7 @@ from agentnode.replay.strict.tasks import Batch, NumberedTask, as_completed_in
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
+_ACQUIRING: Final = ("acquire", "__aenter__")
 _GATE: Final = "TaskContext._on_loop"  # a thread blocks there for every durable call
 _PRIMITIVES: Final = ("asyncio", "anyio", "contextlib")
 
@@ -47,7 +48,7 @@ class NumberedBranches(Branches):
         self._batch: Batch | None = None
         self._jobs = threading.local()
         self._fan_outs: dict[tuple[object, object], int] = {}
-        self._threads: set[int] = set()
+        self._threads: dict[int, Branch] = {}
 
     def adopted(self, work: Any) -> Any:
         if (step := current_step()) is not None:
@@ -81,7 +82,6 @@ class NumberedBranches(Branches):
         if threading.get_ident() == self.thread:
             return self.root
         self.has_other_threads = True
-        self._threads.add(threading.get_ident())
         job, queue = _job_in(sys._getframe())
         found: Branch | None = getattr(self._jobs, "branch", None)
         if found is None or found.work is not job:
@@ -89,12 +89,13 @@ class NumberedBranches(Branches):
             found.function = _function_mark(job.f_code.co_qualname)
             # A queued job was started with the others that run its function in its pool.
             found.began_at = self._fan_outs.setdefault((queue, job.f_code), self.events)
+        self._threads[threading.get_ident()] = found
         return found
 
     def activity(self, in_calls: Container[object]) -> Activity:
-        """Return what the branches do, except for the tasks that are `in_calls`."""
+        """Return what the branches do, except for the tasks or branches that are `in_calls`."""
         if self.thread:
-            return max(self._of_threads(), default=Activity.NONE)
+            return max(self._of_threads(in_calls), default=Activity.NONE)
         others = ((task, one) for task, one in self.tasks() if task not in in_calls)
         active = (pair for pair in others if not self._awaits_framework(pair[1]))
         return max((_of_task(task, one) for task, one in active), default=Activity.NONE)
@@ -109,7 +110,7 @@ class NumberedBranches(Branches):
         packages = (str(one.f_globals.get("__name__")).partition(".")[0] for one in frames[::-1])
         return next((one for one in packages if one not in _PRIMITIVES), "") in self.frameworks
 
-    def _of_threads(self) -> Iterator[Activity]:
+    def _of_threads(self, in_calls: Container[object]) -> Iterator[Activity]:
         """A pool's threads are not known until they make a call, so those of all pools count."""
         older = {one.ident for one in self._older_threads}
         named = {one.ident: one.name for one in threading.enumerate()}
@@ -122,7 +123,11 @@ class NumberedBranches(Branches):
                 continue
             if any(one.f_code.co_qualname == _GATE for one in frames):
                 queue = _job_in(top)[1]
-                if is_own and queue is not None and not queue.empty():
+                branch = self.root if thread == self.thread else self._threads.get(thread)
+                if branch is not None and branch not in in_calls:  # it waits for a limit, say
+                    is_entering = any(one.f_code.co_name == "__enter__" for one in frames)
+                    yield Activity.ACQUIRING if is_entering else Activity.BUSY
+                elif is_own and queue is not None and not queue.empty():
                     yield Activity.ACQUIRING
             elif any(one.f_code.co_name == "acquire" for one in frames):
                 yield Activity.ACQUIRING if is_own else Activity.BUSY
@@ -138,7 +143,7 @@ def _function_mark(name: str) -> str:
 def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
     if task.done():
         return Activity.NONE
-    if any(one.f_code.co_name.startswith("acquire") for one in suspended_frames(branch)):
+    if any(one.f_code.co_name.startswith(_ACQUIRING) for one in suspended_frames(branch)):
         return Activity.ACQUIRING
     if is_sleeping(branch) or timeouts.is_waiting_with_timeout(branch):
         return Activity.SLEEPING

@@ -5,13 +5,14 @@ happen between its awaits, in its tasks, or while it awaits a thread."""
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import inspect
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextlib import suppress
+from functools import partial
 from operator import is_
+from types import BuiltinMethodType, CellType, FunctionType, MethodType
 from typing import Any
 
 import msgpack
@@ -46,7 +47,7 @@ class Watch:
         self._images = {name: _image_of(one) for name, one in self._before.values.items()}
         self._holders = [] if is_alone else _holders_of(call, self._before, Reader(application))
         self._contents, self._hidden = _contents_of(self._holders)
-        self._is_author = True  # unless its coroutine is watched, any change is its own
+        self._authors: set[bool] = set()  # of the changes so far; True stands for the call
         self._is_watched = False
 
     def _read(self) -> Data:
@@ -58,7 +59,7 @@ class Watch:
         if self._is_alone or not inspect.iscoroutine(work):
             return work
         if not self._is_watched:
-            self._is_watched, self._is_author = True, False
+            self._is_watched = True
             self.look(is_own=True)
         return _Watched(work, self)
 
@@ -67,13 +68,13 @@ class Watch:
         now, old = gc.get_referents(*self._holders), self._contents
         is_same = len(now) == len(old) and all(map(is_, now, old))
         if not is_same or any(content_of(one) != was for one, was in self._hidden):
-            self._is_author |= is_own
+            self._authors.add(is_own)
             self._holders = _holders_of(self._call, self._before, Reader(self._application))
             self._contents, self._hidden = _contents_of(self._holders)
 
     def changes(self, slot: Slot) -> Sequence[JournalWrite]:
-        """Report a change that the call has made."""
-        if not self._is_author:
+        """Report a change, unless only other branches were seen to make any."""
+        if self._authors == {False}:
             return ()
         call, old, reader = self._call, self._before, Reader(self._application)
         values = reader.values_of(call.function, call.args, call.kwargs)
@@ -123,24 +124,32 @@ def _contents_of(holders: list[object]) -> tuple[list[object], list[tuple[object
 
 def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
     """Return the mutable objects in the data of a call."""
-    function = inner_function(call.function)
-    closure = getattr(function, "__closure__", None) or ()
-    found: dict[int, object] = {id(cell): cell for cell in closure}
-    todo = [*data.values.values(), getattr(function, "__self__", function)]
+    found: dict[int, object] = {}
+    todo = [*data.values.values(), inner_function(call.function)]
     while todo:
         value = todo.pop()
-        if type(value) in (str, int, float) or id(value) in found or isinstance(value, type):
+        kind = type(value)
+        if kind in (str, int, float) or id(value) in found or isinstance(value, type):
             continue
-        is_container = isinstance(value, list | dict | set | tuple | deque)
-        if (
-            is_container
+        if isinstance(value, FunctionType | MethodType | BuiltinMethodType | partial):
+            found[id(value)] = value
+            todo += _given_to(value, reader)
+        elif (
+            isinstance(value, list | dict | set | tuple | deque | CellType)
             or has_fields(value)
-            or has_content(type(value))
-            or not reader.is_library(type(value))
+            or has_content(kind)
+            or not reader.is_library(kind)
         ):
             found[id(value)] = value
             todo += gc.get_referents(value)
     return list(found.values())
+
+
+def _given_to(function: Any, reader: Reader) -> list[object]:
+    """Return the data of a function, and the cells and the object in which it can be replaced."""
+    values, inner = reader.values_of(function, (), {}, is_callback=True), inner_function(function)
+    cells = getattr(inner, "__closure__", None) if values else None
+    return [*values.values(), *(cells or ()), getattr(inner, "__self__", None)]
 
 
 class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):
@@ -148,7 +157,7 @@ class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):
     which the SDK follows a chain of awaits."""
 
     def __init__(self, work: Any, watch: Watch) -> None:
-        self.cr_await, self._watch = work, watch
+        self.cr_await, self._watch, self._awaits_thread = work, watch, False
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.cr_await, name)
@@ -166,16 +175,24 @@ class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):
         self.cr_await.close()
 
     def _resume(self, resume: Callable[..., Any], *args: Any) -> Any:
-        self._watch.look(is_own=self._awaits_thread())
+        self._watch.look(is_own=self._awaits_thread)
         try:
-            return resume(*args)
+            awaited = resume(*args)
         finally:
             self._watch.look(is_own=True)
+        self._awaits_thread = _is_for_thread(awaited) or _calls_anyio_thread(self.cr_await)
+        return awaited
 
-    def _awaits_thread(self) -> bool:
-        work = self.cr_await
-        while (code := getattr(work, "cr_code", None)) is not None:
-            if code is asyncio.to_thread.__code__:
-                return work.cr_await is not None
-            work = work.cr_await
-        return False
+
+def _is_for_thread(future: object) -> bool:
+    """Return whether a future is that of `asyncio.to_thread` or `run_in_executor`."""
+    callbacks = getattr(future, "_callbacks", None) or ()
+    return any("_chain_future" in getattr(one, "__qualname__", "") for one, _ in callbacks)
+
+
+def _calls_anyio_thread(work: Any) -> bool:
+    while (code := getattr(work, "cr_code", None)) is not None:
+        if code.co_name == "run_sync_in_worker_thread":
+            return True
+        work = work.cr_await
+    return False

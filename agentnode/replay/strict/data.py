@@ -123,7 +123,12 @@ class Reader:
         self._texts: dict[int, tuple[object, Any]] = {}  # by ID, which the object keeps in use
 
     def values_of(
-        self, function: Any, args: Sequence[Any], kwargs: Mapping[str, Any]
+        self,
+        function: Any,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        *,
+        is_callback: bool = False,
     ) -> dict[str, Any]:
         """Return what a call is given, by name."""
         while isinstance(function, partial):
@@ -138,9 +143,9 @@ class Reader:
         elif type(function) is MethodType:
             found.update(self._bound(function.__self__))
         elif type(function) is BuiltinMethodType:
-            # As with any library object, the state behind `log.append` is outside the run.
+            # The list behind `ctx.once(log.append, ...)` is outside the run.
             is_output = isinstance(function.__self__, _CONTAINERS) and function.__name__ in _ADDING
-            if not (is_output or isinstance(function.__self__, ModuleType)):
+            if not ((is_output and not is_callback) or isinstance(function.__self__, ModuleType)):
                 found[OWNER] = function.__self__
         elif function is not None and not self.is_library(type(function)):
             found.update(self._bound(function))
@@ -254,7 +259,7 @@ class Reader:
         name = getattr(getattr(function, "func", function), "__name__", "")
         is_complete, self._is_complete = self._is_complete, False
         try:
-            return [name, self.read(self.values_of(function, (), {})).digest]
+            return [name, self.read(self.values_of(function, (), {}, is_callback=True)).digest]
         finally:
             self._is_complete = is_complete
 

@@ -274,6 +274,8 @@ class Gate:
         is_root_held = is_ending or any(one.caller is branches.root for one in visits)
         if is_root_held and not record.branch and record.call is None:
             return None
+        if branches.thread:
+            return branches.activity({one.caller for one in self._visits})
         waits = [one for one in self._visits if one.call.kind is calls.Kind.WAIT]
         tasks = {one.task for one in (*visits, *waits)}
         if is_ending:

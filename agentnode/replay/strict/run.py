@@ -616,6 +616,8 @@ class StrictRun(Run):
         claim, judge = self.held.claim, self.gate.judge_of("")
         unreached = [] if judge is None else list(judge.unreached())
         is_last = claim.attempt - claim.lost_leases >= claim.max_attempts or not outcome.retryable
+        if self._escaped is not None and not self._answers.unanswered:
+            is_last |= any(self._answers.final_causes(self._escaped))
         is_recorded = self._escaped is not None and bool(self.raised.keys_in(self._escaped))
         for record in unreached:
             if (record.is_answer and is_recorded) or is_last:

@@ -353,3 +353,35 @@ async def test_an_alert_may_contain_a_traceback(app):
     await app.signal()
     await app.result()
     assert len(world.ledger) == 1
+
+
+async def test_a_repeated_call_overtakes_its_fan_out_at_a_limit(app):
+    async def fetch_all(ctx):
+        async def fetch(item):
+            async with ctx.limit("api"):
+                await ctx.step(slowly, item, 1)
+
+        for error in filter(None, await asyncio.gather(*map(fetch, "abc"), return_exceptions=True)):
+            raise error
+
+    await app.cluster.client.limits.set("api", slots=1)
+    world.outages.update(a=1, b=1)
+    await app.deploy(fetch_all)
+    await app.result()
+    assert sorted(world.ledger) == ["a", "b", "c"]
+
+
+async def test_a_final_failure_does_not_excuse_later_records(app):
+    async def checkout(ctx, undo):
+        try:
+            await ctx.step(act, "ship")
+        except ConnectionError:
+            for what in undo:
+                await ctx.once(act, what, key=what)
+            raise
+
+    world.outages["ship"] = 1
+    await app.deploy(checkout, ["refund", "release"])
+    await app.deploy(checkout, ["refund"])
+    await app.retry()
+    assert "the run had continued to effect 'release'" in await app.parked()

@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import functools
 import io
+import operator
 import random
+import time
 import uuid
 from decimal import Decimal
 
@@ -109,6 +111,24 @@ async def fill_buffer(ctx):
     await asyncio.gather(ctx.step(download, io.BytesIO()), ctx.sleep(1))
 
 
+async def through_callback(ctx):
+    async def ask(on_usage):
+        await asyncio.sleep(1)
+        on_usage(100)
+
+    usage = []
+    await asyncio.gather(ctx.step(ask, lambda tokens: usage.append(tokens + 1)), ctx.sleep(1))
+
+
+async def in_executor(ctx):
+    async def load(rows):
+        await asyncio.get_running_loop().run_in_executor(
+            None, lambda: time.sleep(0.01) or rows.pop()
+        )
+
+    await asyncio.gather(ctx.step(load, [1]), ctx.step(slowly, "a", 1))
+
+
 async def attempt(ctx):
     return ctx.attempt
 
@@ -132,6 +152,9 @@ MISTAKES = [
     (draw_in_step, "changed its argument"),
     (fill_buffer, "changed its argument 'buffer'"),
     (key_for_two_wrappers, "already belongs to an effect"),
+    (through_callback, "changed its argument 'on_usage'"),
+    (lambda ctx: ctx.step(operator.call, [].append, 1), "changed its argument"),
+    (in_executor, "changed its argument 'rows'"),
     (checkpoint_first, "ctx.restart"),
     (checkpoint_last, "ctx.restart"),
     (key_for_two_effects, "already belongs to an effect"),
