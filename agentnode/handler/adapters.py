@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.base.services import Observation
+from agentnode.errors import PermanentError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.replay.calls import Kind
@@ -117,6 +118,19 @@ def parks_on_change(ctx: BaseContext) -> bool:
 async def park(ctx: BaseContext, reason: str) -> NoReturn:
     """Park a run that the deployed code cannot continue, or fail it if it may not be parked."""
     await ctx._run.refuse(ctx._run.origin(), reason)
+
+
+@contextmanager
+def preconditions(ctx: BaseContext) -> Iterator[None]:
+    """Let a PermanentError from this block end the task. A strict replay that fails before it has
+    reached its records would otherwise park, as if its code had changed."""
+    try:
+        yield
+    except PermanentError:
+        if isinstance(run := ctx._run, StrictRun) and (judge := run.gate.judge_of("")):
+            for record in list(judge.unreached()):
+                run.gate.read(judge, record)
+        raise
 
 
 def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:

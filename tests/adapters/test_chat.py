@@ -439,7 +439,7 @@ async def test_the_guide(cluster):
         assert (await site.say("Hi")).shown == ["You said: Hi "]
         answers = [(await Site(page.remember).say(str(one))).shown for one in range(16)]
         assert answers[-2:] == [["I have 29 messages."], ["I have 22 messages."]]
-    assert (await cluster.client.topics.read("chat/chat/reply/ada:1")).messages
+    assert (await cluster.client.topics.read("chat/support/ada:1")).messages
 
 
 async def buy_tea(name="ada"):

@@ -428,7 +428,8 @@ class StrictRun(Run):
         with self._lock:
             for scope, records in self.gate.past.records.items():
                 for record in records:
-                    if record.slot.key == key and (judge := self.gate.judge_of(scope)):
+                    is_meant = record.slot.key == key or record.name == f"{Kind.STEP} {key}"
+                    if is_meant and (judge := self.gate.judge_of(scope)):
                         self.gate.read(judge, record)
 
     def returned(self, slot: Slot) -> None:

@@ -13,6 +13,7 @@ from agentnode.replay.history import KEY_READ, Aside
 from agentnode.replay.output import COMMIT_KEY
 from coord.client import Client, JournalEntry, JournalState, NotFoundError, PermissionDeniedError
 from coord.client.journal_types import CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
+from coord.client.runs.inputs import bare_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.tasks.recovery.rewinding import can_retry_from
 from coord.integrations.chat.parts import TASK_ID, Exchange
@@ -95,7 +96,9 @@ async def _action_in(client: Client, task_id: str, entry: JournalEntry) -> str:
         is_decision = entry.state is JournalState.WAITED and ":$browser:" not in entry.signal
         if is_decision and (await _outcome(client, task_id, entry))["approved"]:
             return "performed an action that was approved"
-    elif entry.stored_key == COMMIT_KEY or (entry.detail and entry.key != TRANSCRIPT_CALL):
+    elif entry.stored_key == COMMIT_KEY or (
+        entry.detail and bare_name(entry.key) != TRANSCRIPT_CALL
+    ):
         return "exchanged a message or changed shared data"
     return ""
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from agentnode import Context, PermanentError
-from agentnode.handler.adapters import is_from_file, is_offline, note_read
+from agentnode.handler.adapters import is_from_file, is_offline, note_read, preconditions
 from agentnode.replay.chat import commit_output
 from agentnode.replay.output import CHAT_LABEL
 from coord.client import CoordError
@@ -60,15 +60,16 @@ class Answering:
                 raise PermanentError(str(error)) from None
 
         found = await ctx.step(read_history, key="chat history")
-        if is_replay and not (self._source or is_offline(ctx)):
-            await self._resume()
         if isinstance(found, list):
             found = {"turns": found, "own": self._own.record(), "replaced": []}
         stored = Exchange.from_record(found["own"])
         self._own = self._own._replace(files=stored.files, summary=stored.summary)
-        *earlier, own = await self._with_data(
-            [*map(Exchange.from_record, found["turns"]), self._own]
-        )
+        with preconditions(ctx):
+            if is_replay and not (self._source or is_offline(ctx)):
+                await self._resume()
+            *earlier, own = await self._with_data(
+                [*map(Exchange.from_record, found["turns"]), self._own]
+            )
         return Turn(
             self._name,
             own.text,
@@ -99,7 +100,9 @@ class Answering:
             return self._own.ended("completed", parts)._replace(action=action).record()
 
         record = await ctx.step(read_answer, key="chat answer")
-        if not self._source:
+        if self._source:
+            note_read(ctx, TRANSCRIPT_CALL)  # a fork may have inherited it
+        else:
             await ctx.publish(self._topic, record, headers=ctx.labels, call_key=TRANSCRIPT_CALL)
         return text_of(Exchange.from_record(record).parts)
 

@@ -41,9 +41,9 @@ class Shop:
     def __init__(self, cluster, framework, user_approvals=("buy",)):
         self.prompts, self.bought = [], []
         self.client = openai_client(httpx2.MockTransport(self.complete))
-        agent, assistant = Agent(), getattr(self, framework)()
+        agent, assistant = Agent(strict=True), getattr(self, framework)()
 
-        @chat_task(agent, user_approvals=user_approvals)
+        @chat_task(agent, conversations="shop", user_approvals=user_approvals)
         async def reply(ctx, turn):
             await turn.run(assistant)
 

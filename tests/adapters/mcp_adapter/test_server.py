@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 PAGE = Page("guides/frameworks/mcp.md", "", "Serve MCP over HTTP")
 READS = {"overview", "task_types", "search", "wait", "explain"}
-agent = Agent()
+agent = Agent(strict=True)
 
 
 async def question(text: str) -> str:

@@ -108,8 +108,14 @@ class Outcome:
     rejected: int
 
 
-async def run(body: Callable[[Context], Awaitable[Any]], attempts: int = 1, **task: Any) -> Outcome:
-    agent = Agent()
+async def run(
+    body: Callable[[Context], Awaitable[Any]],
+    attempts: int = 1,
+    *,
+    strict: bool = False,
+    **task: Any,
+) -> Outcome:
+    agent = Agent(strict=strict)
 
     @agent.task(limits={"tokens": ESTIMATE, "other": 1}, retry=Retry(attempts), **task)
     async def work(ctx: Context) -> Any:
@@ -293,6 +299,24 @@ async def test_charge_usage_counts_only_what_is_not_metered(budget: str | None, 
 
     seen = await in_step(body)
     assert (seen.calls, seen.spent) == ([(100, 20)] * 3, 360)
+
+
+@pytest.mark.parametrize("charges_again", [False, True])
+async def test_a_strict_run_counts_a_call_once(charges_again: bool) -> None:
+    llm = metered(Provider().openai(), "tokens")
+
+    async def question() -> dict[str, Any]:
+        return (await llm.chat.completions.create(**QUESTION)).usage.model_dump()
+
+    async def body(ctx: Context) -> None:
+        usage = await ctx.step(question)
+        if charges_again:
+            charge_usage(ctx, "tokens", usage)
+        await ctx.sleep(60_000)
+
+    seen = await run(body, strict=True)
+    assert (seen.calls, seen.spent) == ([(100, 20)], 120)
+    assert ("ReplayError: charge_usage" in str(seen.result)) == charges_again
 
 
 async def test_an_equal_call_in_another_step_is_not_mistaken_for_a_metered_one() -> None:
