@@ -191,6 +191,7 @@ nav:
           - internals/membership.md
           - internals/storage.md
           - internals/references.md
+          - internals/replay.md
           - internals/sealing.md
           - internals/values.md
           - internals/history.md

@@ -34,10 +34,13 @@ class Life:
     def __init__(self) -> None:
         self.over = False
         self.tasks: set[asyncio.Task[Any]] = set()
+        self.on_end: set[Callable[[], None]] = set()
 
     def end(self) -> None:
         """Stop everything that belongs to this life. The current task stops where it next waits."""
         self.over = True
+        for callback in self.on_end:
+            callback()
         for task in tuple(self.tasks):
             task.cancel()
 

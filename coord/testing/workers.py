@@ -59,7 +59,11 @@ class MortalRunner(RegistryRunner):
         services = replace(
             services, client=lambda: self._client, observe=run.observe, pass_point=self._pass_point
         )
-        run.outcome = await self._run(held, services)
+        self._life.on_end.add(held.cancelled.set)  # so that a `finally` block starts no step
+        try:
+            run.outcome = await self._run(held, services)
+        finally:
+            self._life.on_end.discard(held.cancelled.set)
         return run.outcome
 
     async def _run(self, held: HeldTask, services: ContextServices) -> Outcome:

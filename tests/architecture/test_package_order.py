@@ -33,6 +33,21 @@ def test_imports_run_one_way():
     assert not offenders(modules(), lambda path: upward(module_name(path), imports(path)))
 
 
+def test_the_strict_rules_and_the_shared_replay_code_do_not_import_the_default_rules():
+    def default_rules(path):
+        return sorted(one for one in imports(path) if one.startswith("agentnode.replay.default"))
+
+    replay = [path for path in modules() if module_name(path).startswith("agentnode.replay.")]
+    importers = offenders(replay, default_rules)
+    assert importers
+    assert all(one.startswith("agentnode.replay.default") for one in importers)
+
+
+def test_the_strict_judge_is_pure():
+    found = {one.partition(".")[0] for one in imports(ROOT / "agentnode/replay/strict/judge.py")}
+    assert found <= {"__future__", "collections", "dataclasses", "enum", "typing"}
+
+
 def test_an_upward_import_or_a_former_path_is_found():
     imported = ["asyncio", "coord.core.state", "coord.node.recovery", "coord.wal"]
     assert upward("coord.storage.backup", imported) == ["coord.node.recovery", "coord.wal"]

@@ -52,6 +52,17 @@ def test_programs_interrupted_at_random_points():
 
 
 @pytest.mark.slow
+def test_strict_programs_never_park():
+    async def run():
+        async with bench(strict=True) as one:
+            for seed in range(8):
+                await one.interrupt_messages_at_random(seed)
+                await one.interrupt_at_random(seed, board=seed % 2)
+
+    asyncio.run(run())
+
+
+@pytest.mark.slow
 def test_programs_that_use_a_board():
     async def run():
         async with bench() as one:

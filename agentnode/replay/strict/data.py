@@ -18,6 +18,7 @@ import zlib
 from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from contextlib import suppress
+from enum import Enum
 from fractions import Fraction
 from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv6Address
@@ -224,7 +225,7 @@ class Reader:
     def _stand_in(self, value: Any) -> Any:
         """Return JSON data for any other value, or None if the value is left out."""
         if isinstance(value, _BY_TEXT):
-            return [str(value)]
+            return [str(value), value.value] if isinstance(value, Enum) else [str(value)]
         if isinstance(value, bytes | bytearray | memoryview):
             return [hashlib.sha256(value).hexdigest()]
         if isinstance(value, SECRETS) or (type(value) is Fence and value.task_id):

@@ -5,7 +5,7 @@ handler itself, and each unfinished step that has made calls of its own gets ano
 
 - A call with a recorded outcome proceeds when all earlier outcomes have been observed.
 - Any other call, and the result, proceeds when no record is unreached.
-- Only an operator's decision makes a record optional.
+- Only an operator's decision makes a record before the result optional.
 
 One case needs another order. A failed call that a retry repeats may hold a permit which a later
 record's branch needs. `defer` then lets the repeated call and its branch go first. The deferred
@@ -52,6 +52,7 @@ class Record(Identity):
     is_action: bool = False  # an effect, a command such as a send, or a child
     is_follow_up: bool = False  # it only reads how a child has ended
     is_answer: bool = False  # the handler made it in response to a failure
+    is_late: bool = False  # a branch made it after the result, which therefore cannot wait for it
     made_before: int = 0  # it had begun when the first outcome from this position on was observed
     standing: Standing = Standing.REQUIRED
     call: Call | None = None
@@ -85,6 +86,7 @@ class Notes:
     # By name, further calls to treat like a kept one: the records' name, and a position after them.
     kept_names: dict[str, tuple[str, int]] = field(default_factory=dict)
     deferred: dict[str, int] = field(default_factory=dict)  # with the position of the note
+    unordered_until: int = 0  # outcomes before this position may be observed in any order
 
 
 class Keep(Enum):
@@ -121,7 +123,7 @@ class Judge:
 
     def _standing_of(self, record: Record) -> Standing:
         notes = self._notes
-        if record.id in notes.skipped or notes.kept.get(record.id) == "":
+        if record.is_late or record.id in notes.skipped or notes.kept.get(record.id) == "":
             return Standing.FREE
         for rerun in notes.reruns:
             if record.position < rerun.stop and (
@@ -185,7 +187,8 @@ class Judge:
         if record is not None and record.standing is Standing.FREE:
             return True
         if record is not None and record.has_outcome and record.standing is not Standing.PASSED:
-            return queue[0] is record and self._not_begun(record) is None
+            is_unordered = record.position < self._notes.unordered_until
+            return is_unordered or (queue[0] is record and self._not_begun(record) is None)
         if record is None and self._notes.kept.get(call.id) == "":
             return True
         ahead = (one for one in (self.next, next(iter(self._open), None)) if one is not None)

@@ -34,6 +34,7 @@ class Change(NamedTuple):
     reason: str
     first: Stored | None = None
     difference: Difference | None = None
+    is_about_order: bool = False
 
 
 def change_of(difference: Difference, *, is_retry: bool) -> Change:
@@ -92,7 +93,7 @@ def note_of(change: Change, past: Past, source: str) -> dict[str, Any]:
     rerun = note_from(start, past.entries)
     note |= {name: rerun[name] for name in _NO_RERUN} | {"from": [start]}
     if change.difference is None:
-        return note
+        return note | {"unordered": change.is_about_order}
     _, visit, keep = change.difference
     if keep is Keep.SKIP:
         note["skipped"] = [first.id]

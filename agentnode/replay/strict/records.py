@@ -7,7 +7,7 @@ Keys have the form that `agentnode.replay.slots` describes. A strict run fills t
     branch    the number of its branch, or "" for the handler's own task or thread
     function  `STRICT_HINT`, by which workers and nodes recognize the format
     state     the digest of an effect's data, since its key has none, or that of a step's node
-    cleanup   "x" if the call answers a failure
+    cleanup   `ANSWER` if the call answers a failure, or `LATE` if the handler has returned
 
 The marks name the enclosing step. An entry under a plain key has all this in its `marks` field."""
 
@@ -35,6 +35,8 @@ from coord.client.journal_types import (
 )
 
 SLEEP: Final = "sleep"
+ANSWER: Final = "x"
+LATE: Final = "z"
 _TAG: Final = f";{STRICT_HINT};"
 _SUBJECT: Final = "the replay"
 _EFFECTS: Final = (
@@ -189,6 +191,8 @@ class Past:
         if json.loads(decision.outcome) == "keep":
             self.kept_reasons.add(note["reason"])
             notes.kept.update(note.get("kept", {}))
+            if note.get("unordered"):
+                notes.unordered_until = decision.number
             notes.skipped.update(note.get("skipped", ()))
             if note.get("source") == source:  # the decision says nothing about later edits
                 names = note.get("names", {}).items()
@@ -244,7 +248,8 @@ class Past:
             has_outcome=entry is not None,
             is_decision=_is_decision(address, name, entry),
             is_follow_up=address.named and is_follow_up(name),
-            is_answer=bool(address.hints.cleanup),
+            is_answer=address.hints.cleanup == ANSWER,
+            is_late=address.hints.cleanup == LATE,
             standing=Standing.REQUIRED,
             slot=slot,
             number=position if entry is None else entry.number,

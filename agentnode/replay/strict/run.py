@@ -50,7 +50,16 @@ from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Difference, Record, Standing
 from agentnode.replay.strict.nodes import CurrentNode, Nodes
 from agentnode.replay.strict.parking import Change
-from agentnode.replay.strict.records import Past, Remark, Stored, id_of, is_follow_up, name_and_data
+from agentnode.replay.strict.records import (
+    ANSWER,
+    LATE,
+    Past,
+    Remark,
+    Stored,
+    id_of,
+    is_follow_up,
+    name_and_data,
+)
 from coord.client.journal_types import PARKED_KEY, STRICT_HINT
 
 STRICT_LEVEL: Final = 11
@@ -269,8 +278,9 @@ class StrictRun(Run):
                 "" if call.kind is Kind.WAIT else inside, caller, branches.events, origin.handling
             )
         )
+        role = LATE if self._has_result else ANSWER if is_answer else ""
         state = call.data.digest if call.kind is Kind.EFFECT else call.node
-        hints = _hints(caller.began_at, caller.function, caller.hint, state, is_answer, scope)
+        hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
         if call.node and (reason := self._nodes.objection(call, slot)) and not self.is_kept(reason):
             self._halt(Change(reason))
@@ -586,10 +596,11 @@ class StrictRun(Run):
             return
         reason = (
             f"{_MAX_STALLS + 1} replays have not reached {record}, because a branch kept awaiting"
-            " something other than a durable call, or a timeout fired first. Roll back a change of"
-            " the code, or move that wait into a step. --keep tries again"
+            " something other than a durable call, or a timeout fired first. If the code has"
+            " changed, or allows less concurrency, roll back. Otherwise move that wait into a step."
+            " --keep lets the handler observe the recorded outcomes in another order"
         )
-        self._halt(Change(reason, record))
+        self._halt(Change(reason, record, is_about_order=True))
 
     def _halt(self, change: Change | None) -> None:
         if not self.is_suspended:
@@ -661,10 +672,6 @@ def _is_sdk(module: object) -> bool:
 
 
 @functools.lru_cache(1_024)
-def _hints(
-    began_at: int, function: str, branch: str, state: str, is_answer: bool, scope: str
-) -> Hints:
+def _hints(began_at: int, function: str, branch: str, state: str, role: str, scope: str) -> Hints:
     marks = str(Marks(order="1" if branch else "", scope=scope))
-    return Hints(
-        f"{began_at or ''}{function}", branch, STRICT_HINT, state, "x" if is_answer else "", marks
-    )
+    return Hints(f"{began_at or ''}{function}", branch, STRICT_HINT, state, role, marks)

@@ -10,9 +10,20 @@ _PROGRAMS: Final = "tests/property/test_replay_programs.py"
 _IDENTITY: Final = "tests/unit/testing/test_replay_identity.py"
 _INVARIANTS: Final = "tests/unit/testing/test_replay_invariants.py"
 _VERIFIER: Final = "agentnode/replay/default/changes/verifier.py"
+_JUDGE: Final = "agentnode/replay/strict/judge.py"
+_VERDICTS: Final = "tests/scenario/test_judge_scenarios.py"
 _FAILURES: Final = "tests/unit/testing/test_replay_failures.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant("strict-forgets-an-open-call", _JUDGE, "        yield from self._open\n", "", _VERDICTS),
+    mutant("strict-replays-out-of-order", _JUDGE, "(queue[0] is record and", "(", _VERDICTS),
+    mutant(
+        "strict-retry-overtakes-a-refund",
+        _JUDGE,
+        " and functions.issuperset(one.function for one in actions)",
+        "",
+        _VERDICTS,
+    ),
     mutant(
         "rejected-approval-is-skipped",
         _VERIFIER,

@@ -1,6 +1,7 @@
 """A strict replay makes exactly the recorded calls, or parks before it does anything new."""
 
 import asyncio
+import enum
 import functools
 from dataclasses import dataclass
 
@@ -8,7 +9,9 @@ import pydantic
 import pytest
 
 from agentnode import Agent, ApprovalRejectedError, hours
-from tests.support.strict import act, charge, check, slowly, world, write
+from coord.node.rpc.server import Driver
+from coord.testing import LocalCluster
+from tests.support.strict import App, act, charge, check, slowly, world, write
 
 
 async def post(ctx, prompt):
@@ -442,3 +445,52 @@ async def test_a_changed_run_parks_instead_of_dying_before_its_records(app):
     await app.deploy(pay, 500)
     await app.signal()
     assert "raises ValueError: too much, but the run had continued" in await app.parked()
+
+
+async def test_less_concurrency_parks_until_an_operator_allows_another_order(app, monkeypatch):
+    monkeypatch.setattr("agentnode.replay.strict.run._MAX_STALLS", 1)
+
+    async def crawl(ctx, concurrency):
+        permits = asyncio.Semaphore(concurrency)
+
+        async def one(what, seconds):
+            async with permits:
+                return await ctx.step(slowly, what, seconds)
+
+        found = await asyncio.gather(one("a", 2), one("b", 1))
+        await ctx.wait("go")
+        return found
+
+    await app.deploy(crawl, 2)
+    await app.deploy(crawl, 1)
+    await app.signal()
+    assert "allows less concurrency" in await app.parked()
+    await app.resolve(keep=True)
+    assert await app.result() == ["a", "b"]
+    assert world.ledger == ["b", "a"]
+
+
+async def test_the_value_of_an_enum_member_is_data(app):
+    async def ask(ctx, name):
+        await ctx.step(write, enum.Enum("Model", {"SMALL": name}).SMALL)
+        await ctx.wait("go")
+
+    await app.deploy(ask, "small")
+    await app.deploy(ask, "mini")
+    await app.signal()
+    assert "another value for its argument 'prompt'" in await app.parked()
+
+
+async def test_a_strict_task_waits_for_feature_level_11(monkeypatch):
+    monkeypatch.setattr(
+        "coord.node.rpc.server.Driver", functools.partial(Driver, founding_level=10)
+    )
+    world.__init__()
+    async with LocalCluster() as cluster:
+        app = App(cluster)
+        await app.deploy(calls, "write a", seconds=5)
+        assert "needs feature level 11" in str(await app.tasks.explain(app.task.task_id))
+        assert world.ledger == []
+        await cluster.client.cluster.raise_level(11)
+        await app.signal()
+        assert world.ledger == ["write a"]

@@ -385,3 +385,16 @@ async def test_a_final_failure_does_not_excuse_later_records(app):
     await app.deploy(checkout, ["refund"])
     await app.retry()
     assert "the run had continued to effect 'release'" in await app.parked()
+
+
+async def test_a_crashed_worker_starts_no_step_in_a_finally_block(app):
+    async def build(ctx):
+        try:
+            await ctx.step(slowly, "build", 5)
+        finally:
+            await ctx.step(act, "destroy")
+
+    await app.deploy(build, seconds=2)
+    await app.crash()
+    await app.result()
+    assert world.ledger == ["build", "destroy"]

@@ -190,3 +190,25 @@ async def test_a_changed_fan_out_behind_a_semaphore_parks_after_one_stall(app):
     await app.deploy(write_all, "new")
     await app.signal()
     assert "another value for its argument 'prompt'" in await app.parked()
+
+
+async def test_a_result_does_not_wait_for_a_cleanup_that_follows_it(app):
+    async def unsubscribe():
+        act("unsubscribe")
+        if world.ledger.count("unsubscribe") == 1:
+            await app.cluster.crash()
+
+    async def answer(ctx):
+        async def listen():
+            try:
+                await ctx.wait("stop")
+            finally:
+                await ctx.once(unsubscribe, key="unsubscribe", repeatable=True)
+
+        listener = asyncio.create_task(listen())
+        await ctx.step(slowly, "unrelated", 1)
+        return listener.done()
+
+    await app.deploy(answer)
+    assert await app.result() is False
+    assert "unsubscribe" in world.ledger
