@@ -1,5 +1,7 @@
 """For a strict run, the verdict of `agentnode check` is what a worker then does."""
 
+import itertools
+
 import pytest
 
 from agentnode.offline.keeping import keep
@@ -81,14 +83,14 @@ EDITS = {
     "a removed pause": (("PAUSE", "pass"), "parked"),
 }
 QUICK = {
-    ("two arguments", "nested"),  # a worker has already parked it
-    *[(one, "signal") for one in EDITS],
-    *[(e, p) for p in PAUSES for e in ("nothing", "a removed pause")],
+    ("two arguments", "nested", True),  # a worker has already parked it
+    *[(edit, "signal", EDITS[edit][1] == "parked") for edit in EDITS],
+    *[("a removed pause", pause, False) for pause in PAUSES if pause != "nested"],
+    *[("nothing", pause, False) for pause in ("backoff", "dead")],
 }
 CASES = [
-    pytest.param(edit, pause, marks=() if (edit, pause) in QUICK else pytest.mark.long)
-    for edit in EDITS
-    for pause in PAUSES
+    pytest.param(*case, marks=() if case in QUICK else pytest.mark.long)
+    for case in itertools.product(EDITS, PAUSES, [False, True])
 ]
 
 
@@ -125,8 +127,7 @@ def verdict_of(report):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keeps", [False, True])
-@pytest.mark.parametrize(("edit", "pause"), CASES)
+@pytest.mark.parametrize(("edit", "pause", "keeps"), CASES)
 async def test_the_verdict_is_the_workers(cluster, tmp_path, edit, pause, keeps):
     replacements, expected = EDITS[edit]
     app = await started(cluster, tmp_path, pause)
