@@ -17,7 +17,8 @@ Invoke = Callable[[Any], Any]  # makes a call on the SDK's context
 class ProgramContext:
     def __init__(self) -> None:
         self.calls: list[Call] = []
-        self.has_ended = False  # after which leftover branches are only cleaned up
+        self.late_calls: list[Call] = []  # of branches that the handler has left behind
+        self.has_ended = False
         self._counts: Counter[Call] = Counter()
 
     def perform(self, call: Call, invoke: Invoke, function: Callable[[], Any] | None) -> Any:
@@ -31,8 +32,7 @@ class ProgramContext:
 
     def _make(self, method: str, name: str, data: str, invoke: Invoke, function: Any = None) -> Any:
         call = self.count(method, name, data)
-        if not self.has_ended:
-            self.calls.append(call)
+        (self.late_calls if self.has_ended else self.calls).append(call)
         return self.perform(call, invoke, function)
 
     def _run(self, method: str, function: Any, args: tuple[Any, ...], **options: Any) -> Any:

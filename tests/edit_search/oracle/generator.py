@@ -25,7 +25,7 @@ _BLOCKS = {
 }  # fmt: skip
 _CONCURRENT = {
     "gather": 3, "gather_calls": 1, "gather_errors": 2, "group": 2, "race": 2, "timeout": 3,
-    "semaphore": 1, "rate_limit": 1,
+    "semaphore": 1, "rate_limit": 1, "background": 1,
 }  # fmt: skip
 _WEIGHTS = _CALLS | _WAITS | _BLOCKS | _CONCURRENT
 FEATURES = (*_WEIGHTS, "shared_data")
@@ -52,13 +52,13 @@ class Writer:
 
     def __init__(self, rng: random.Random, features: Collection[str], is_plain: bool) -> None:
         self._rng, self._is_plain = rng, is_plain
-        self._features = {"step", *features} - set(_CONCURRENT if is_plain else ())
+        self._features = {"step", "fallback", *features} - set(_CONCURRENT if is_plain else ())
         self._numbers = itertools.count(1)
         self._functions: list[str] = []
         self.labels: list[str] = []
 
     def program(self) -> str:
-        self._function("main", "", _Place(), self._rng.randint(2, 4))
+        self._function("main", "", _Place(), self._rng.randint(1, 3))
         source = "\n".join(self._functions)
         return to_plain(source) if self._is_plain else source
 
@@ -66,7 +66,7 @@ class Writer:
         start = "given" if parameters else "'start'"
         body = [f"seen, order = [{start}], []", *self._block(place, size)]
         head = [] if name.startswith("inner") else ["@agent.task()"]
-        head.append(f"async def {name}(ctx{parameters}) -> str:")
+        head.append(f"async def {name}(ctx{parameters}):")
         self._functions += [*head, *_indent([*body, "return ' '.join(seen + order)"]), ""]
 
     def _block(self, place: _Place, size: int = 0) -> list[str]:
@@ -78,8 +78,8 @@ class Writer:
         return self._rng.choices(kinds, [_WEIGHTS[one] for one in kinds])[0]
 
     def _statement(self, place: _Place) -> list[str]:
-        is_leaf = self._rng.random() < 0.2 + 0.3 * place.depth
-        kind = self._choose(_CALLS | _WAITS if is_leaf else _WEIGHTS, place)
+        is_leaf = self._rng.random() < 0.25 + 0.3 * place.depth
+        kind = self._choose(_CALLS | _WAITS if is_leaf else _BLOCKS | _CONCURRENT, place)
         if kind in _CALLS:
             return self._record(self._call(kind, place), kind)
         return getattr(self, f"_{kind}")(place, next(self._numbers))
@@ -244,7 +244,7 @@ class Writer:
 
     def _semaphore(self, place: _Place, number: int) -> list[str]:
         lines = self._gather_errors(place, number, f"async with permits{number}:")
-        return [f"permits{number} = asyncio.Semaphore({self._rng.randint(1, 2)})", *lines]
+        return [f"permits{number} = ctx.semaphore({self._rng.randint(1, 2)})", *lines]
 
     def _group(self, place: _Place, number: int) -> list[str]:
         lines, branches = self._branches(place, number)
@@ -267,6 +267,19 @@ class Writer:
             f"tasks = [asyncio.create_task(one) for one in {branches}]",
             *self._try(race, "finally:", cleanup),
             "seen.append(winners[0].result())",
+        ]
+
+    def _background(self, place: _Place, number: int) -> list[str]:
+        inner = place.inside("rate_limit")
+        body = _indent([*self._block(inner), "return seen[-1]"])
+        task = f"task{number}"
+        meanwhile = [*self._block(inner), f"seen.append(await {task})"]
+        cleanup = [f"{task}.cancel()", f"await asyncio.gather({task}, return_exceptions=True)"]
+        return [
+            f"async def background{number}(seen):",
+            *body,
+            f"{task} = asyncio.create_task(background{number}(seen[-1:]))",
+            *self._try(meanwhile, "finally:", cleanup),
         ]
 
     def _within_timeout(self, number: int, body: list[str]) -> list[str]:

@@ -23,7 +23,7 @@ from tests.edit_search.oracle.ledger import (
 from tests.edit_search.oracle.reference import Line, Reference
 
 FINISHED = ("completed", "dead")
-_TIMED = ("timeout", "pause", "sleep")
+_RECURRING = ("timeout", "pause", "sleep", "permit", "patched")
 # An effect's outcome if no answer was recorded, and the end of a call that a person has decided.
 _UNKNOWN, _REJECTED = "UnfinishedSideEffectError", "ApprovalRejectedError"
 
@@ -74,7 +74,7 @@ class _History:
     def calls(self) -> list[Call]:
         """Those of the reference. A scope that has not ended may be anywhere in its replay."""
         if self.reference is not None:
-            return self.reference.calls
+            return self.reference.calls + self.reference.late_calls
         return list(dict.fromkeys(call for one in self._executions for call in one.calls))
 
     @property
@@ -95,10 +95,13 @@ class _History:
         """Return the last outcome of each call that ended in the final execution.
 
         An answer or a reply completes when any execution first sees it. Timeouts, cancellations and
-        other outcomes that may recur keep their place among those in the final execution."""
-        ranked, latest = [], 0
+        other outcomes that may recur keep their place among those in the final execution. A call
+        that has waited for a permit cannot complete before the repeated call that held it."""
+        ranked, earliest, latest = [], 0, 0
         for observation in observed:
-            if _is_patch(observation):
+            if observation.call.method == "permit":
+                earliest = latest
+            if observation.call.method in ("permit", "patched"):
                 continue
             line, rank = Line(observation.call, observation.outcome), latest
             if _is_from_service(observation):
@@ -106,11 +109,16 @@ class _History:
                     continue
                 line = Line(observation.call, answer.outcome, is_answer=True)
                 rank = self._first_seen(observation, after=answer)
-            elif _is_reply(observation):
+            elif _is_reply(observation) and not self._reads_child_again(observation):
                 rank = self._first_seen(observation, after=self._executions[0])
-            ranked.append((rank, line))
+            ranked.append((max(rank, earliest), line))
             latest = max(latest, rank)
         return [line for _, line in sorted(ranked, key=lambda pair: pair[0])]
+
+    def _reads_child_again(self, observation: Observation) -> bool:
+        """A child's result stays available, so a retry may read it after a repeated call."""
+        is_retry = any(one.ending and one.ending.error for one in self._executions[:-1])
+        return is_retry and observation.call.method == "result"
 
     def _last_answer(self, call: Call) -> Answer | None:
         """Equal effects are one effect, so a later one gets the answer to an earlier one."""
@@ -149,7 +157,7 @@ class _History:
             if answer.outcome.error is not None or delivered.get(answer.call) is answer.outcome:
                 continue
             is_last = self._last_answer(answer.call) is answer
-            is_cancelled = is_last and answer.call in self.reference.calls
+            is_cancelled = is_last and answer.call in self.calls
             if self._was_seen(answer) or not (is_cancelled or self._has_crashed(answer.execution)):
                 yield "lost_outcome", f"the reference lacks {answer.call}: {answer.outcome}"
 
@@ -177,7 +185,7 @@ class _History:
             }
             if len(receivers) > 1 or any(one.data != action.call.data for one in receivers):
                 yield "shared_receipt", f"another call got the receipt of {action.call}"
-            elif not receivers and action.call not in self.reference.calls:
+            elif not receivers and action.call not in self.calls:
                 yield "stray_action", f"the reference lacks the action {action.call}"
             elif not receivers and action.request in [one.request for one in actions[at + 1 :]]:
                 yield "repeated_action", f"{action.call} happened, and then happened again"
@@ -236,7 +244,7 @@ def _is_from_service(event: Observation) -> bool:
 def _is_reply(event: Observation) -> bool:
     """Return whether the cluster, a child or a person has completed a call for good."""
     has_succeeded = event.outcome.error is None or _error_name(event) == _REJECTED
-    return has_succeeded and event.call.method not in (*SERVED, *_TIMED, "patched")
+    return has_succeeded and event.call.method not in (*SERVED, *_RECURRING)
 
 
 def _is_same(one: Event, other: Event) -> bool:

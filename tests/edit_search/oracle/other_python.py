@@ -72,11 +72,11 @@ class _Pickler(pickle.Pickler):
         return NotImplemented
 
 
-async def start(path: Path, count: int, *, strict: bool) -> bool:
+async def start(path: Path, count: int) -> bool:
     with path.open("wb") as file:
         for seed in range(count):
-            case = replace(draw(seed, WITHOUT), new=None, edit="another Python", may_stop=False)
-            trial, log = Trial(case, strict=strict), []
+            case = replace(draw(seed), new=None, edit="another Python", may_stop=False)
+            trial, log = Trial(case, strict=True), []
             async with _cluster(log, START) as cluster:
                 await trial.start(cluster)
                 if await trial.play(1 + seed % 3) is None:
@@ -102,11 +102,10 @@ async def finish(path: Path) -> bool:
     return bool(faulty)
 
 
-WITHOUT = ["retrying"]
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["start", name, number]:
-            run_quietly(start(Path(name), int(number), strict=False))
+            run_quietly(start(Path(name), int(number)))
         case ["finish", name]:
             run_quietly(finish(Path(name)))
         case _:

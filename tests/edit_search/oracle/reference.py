@@ -121,6 +121,9 @@ class Reference(ProgramContext):
         timeout = self._timeouts[self.count("timeout", name)] = asyncio.timeout(None)
         return timeout
 
+    def semaphore(self, permits: int) -> asyncio.Semaphore:
+        return asyncio.Semaphore(permits)
+
     async def pause(self, name: str, seconds: float) -> None:
         await self._turn(self.count("pause", name))
 

@@ -27,7 +27,7 @@ def draw(seed: int, without: Collection[str] = ()) -> Case:
     kind = rng.choice(edits.KINDS)
     kind = "none" if kind in without or rng.random() < 0.3 else kind
     edit, new = edits.draw(rng, kind, program, old)
-    rate = rng.choice([0, 0.2, 0.4])
+    rate = rng.choice([0, 0.2, 0.3, 0.4])
     return Case(
         old,
         None if kind == "none" else new,
@@ -48,7 +48,7 @@ def _service(rng: random.Random, fails: bool) -> Service:
     seconds = rng.choice([0, 0, 1, 1, 2, 3, 8])
     if not fails:
         return Service(seconds)
-    failures = rng.choice([0, 1, 1, 1, 2, 1_000])
+    failures = rng.choice([0, 1, 1, 1, 1, 2, 1_000])
     return Service(seconds, failures, is_down=not failures, loses_replies=rng.random() < 0.4)
 
 

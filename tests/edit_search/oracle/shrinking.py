@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from tests.edit_search.oracle.ledger import Release
+from tests.edit_search.oracle.ledger import Execution, Release
 from tests.edit_search.oracle.library import program_of, with_program
 from tests.edit_search.oracle.search import Verdict, run
 from tests.edit_search.oracle.trial import Case
@@ -24,12 +24,17 @@ async def shrink(verdict: Verdict, *, strict: bool = True) -> Verdict:
                 continue
             tried.add(change)
             found = await run(case, strict=strict)
-            is_broken = any(name in str(found.ledger) for name in _BROKEN)
-            if found.faults and found.faults[0].kind == kind and not is_broken:
+            is_same = found.faults and found.faults[0].kind == kind
+            if is_same and _is_broken(found) <= _is_broken(verdict):
                 verdict = found
                 break
         else:
             return verdict
+
+
+def _is_broken(verdict: Verdict) -> bool:
+    endings = repr([one.ending for one in verdict.ledger.of_type(Execution)])
+    return any(name in endings for name in _BROKEN)
 
 
 def _smaller(case: Case) -> Iterator[tuple[object, Case]]:
@@ -42,7 +47,7 @@ def _smaller(case: Case) -> Iterator[tuple[object, Case]]:
     for text in sorted(map(ast.unparse, statements), key=len, reverse=True):
         for keeps_body in (False, True):
             old, new = (one and _without(one, text, keeps_body) for one in (case.old, case.new))
-            if old and old != case.old and (new or not case.new):
+            if old and old != case.old and (case.new is None or new not in (None, case.new)):
                 yield (text, keeps_body), replace(case, old=old, new=new)
     for label, service in case.services.items():
         others = {name: one for name, one in case.services.items() if name != label}

@@ -151,7 +151,7 @@ class Trial:
             self._stopped(f"rejected: {root.last_error.splitlines()[0]}")
         if self._retries == _MAX_RETRIES or not self._case.retries:
             return _state(root)
-        if self._releases:
+        if len(self._releases) == 2 or (self._releases and self._case.may_stop):
             await self._deploy_next()
         self._note("the operator repairs the services, and retries")
         self._retries += 1

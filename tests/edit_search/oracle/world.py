@@ -68,7 +68,7 @@ class Deployment:
         on_activity: Callable[[], None],
     ) -> None:
         self._world, self._release, self._agent = world, release, agent
-        self._count_crashes, self._on_activity = count_crashes, on_activity
+        self.count_crashes, self._on_activity = count_crashes, on_activity
         self._is_plain = is_plain(release.source)
         self.module = load(release, self, agent=weakref.proxy(self), Retry=Retry)
 
@@ -96,7 +96,7 @@ class Deployment:
 
     async def execute(self, ctx: Any, step: Call | None, function: Any, args: Any) -> Any:
         scope = Scope(ctx.task_id, step)
-        execution = Execution(scope, function.__name__, args, self._release, self._count_crashes())
+        execution = Execution(scope, function.__name__, args, self._release, self.count_crashes())
         self.record(execution)
         probe = _Probe(self, execution, ctx, self._is_plain)
         try:
@@ -166,13 +166,28 @@ class Deployment:
         return outcome.unwrap()
 
 
+class _Semaphore(asyncio.Semaphore):
+    """Reports each permit that a branch had to wait for."""
+
+    def __init__(self, permits: int, report: Callable[[], None]) -> None:
+        super().__init__(permits)
+        self._report = report
+
+    async def acquire(self) -> Any:
+        must_wait = self.locked()
+        await super().acquire()
+        if must_wait:
+            self._report()
+        return True
+
+
 class _Probe(ProgramContext):
     """Passes calls to the SDK, and reports what the program sees until its execution has ended."""
 
     def __init__(self, deployment: Deployment, execution: Execution, ctx: Any, is_plain: bool):
         super().__init__()
         self._record, self._execution, self._ctx = deployment.record, execution, ctx
-        self._is_plain = is_plain
+        self._is_plain, self._count_crashes = is_plain, deployment.count_crashes
         self._timeouts: dict[Call, asyncio.Timeout] = {}
         execution.calls = self.calls
 
@@ -184,6 +199,8 @@ class _Probe(ProgramContext):
     def perform(self, call: Call, invoke: Invoke, function: Any) -> Any:
         if self._is_plain:
             return self._follow(call, lambda: invoke(self._ctx))
+        if self._count_crashes() > self._execution.crashes:
+            raise asyncio.CancelledError  # the test cluster runs `finally` blocks after a crash
         pending = invoke(self._ctx)  # the SDK notes where a call is made, not where it is awaited
         following = self._follow(call, lambda: pending)
         if inspect.iscoroutine(pending):  # its task may be cancelled before it starts
@@ -196,6 +213,9 @@ class _Probe(ProgramContext):
     def timeout(self, name: str, seconds: float) -> asyncio.Timeout:
         timeout = self._timeouts[self.count("timeout", name)] = asyncio.timeout(seconds)
         return timeout
+
+    def semaphore(self, permits: int) -> asyncio.Semaphore:
+        return _Semaphore(permits, lambda: self._observe(Call("permit", ""), Outcome()))
 
     async def pause(self, name: str, seconds: float) -> None:
         """Wait for something that is not durable, such as a rate limiter."""
