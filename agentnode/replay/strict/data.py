@@ -153,7 +153,8 @@ class Reader:
         return found
 
     def _bound(self, owner: Any) -> dict[str, Any]:
-        if _is_value(type(owner)) or self.is_library(type(owner)):
+        kind: type = type(owner)
+        if _is_value(kind) or self.is_library(kind):
             return {OWNER: owner}
         attributes = sorted(self._attributes(owner).items())
         return {OWNER: type(owner).__name__} | {ATTRIBUTE + name: one for name, one in attributes}

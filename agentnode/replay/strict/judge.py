@@ -279,16 +279,17 @@ class Judge:
         ]
         if len(rivals) > 1:
             rivals = [one for one in rivals if one.branch == record.branch] or rivals
+        is_approval = record.is_decision and not record.name.startswith("step child ")
         if rivals:
             can_pair = len(rivals) == 1 and (record.has_outcome or rivals[0].name == record.name)
-            is_approval = record.is_decision and not record.name.startswith("step child ")
             keep = Keep.PAIR if can_pair and not is_approval else Keep.NOTHING
             return Difference(record, rivals[0], keep)
         calls = [one for one in self._waiting if one.branch == record.branch] or [*self._waiting]
         call = next((one for one in calls if one.record is None), calls[0] if calls else None)
         if call is not None and call.record is None:
             is_safe = not any(one.is_decision for one in self.unreached()) or _kind(call) == "step"
-            return Difference(record, call, Keep.INSERT if is_safe else Keep.NOTHING)
+            keep = Keep.INSERT if is_safe and not is_approval else Keep.NOTHING
+            return Difference(record, call, keep)
         return Difference(record, call, Keep.NOTHING if record.is_decision else Keep.SKIP)
 
     def follow(self, difference: Difference) -> bool:

@@ -11,7 +11,7 @@ from agentnode.replay.strict.changes import described
 from agentnode.replay.strict.data import Data
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.judge import Difference, Keep
-from agentnode.replay.strict.records import Past, Stored
+from agentnode.replay.strict.records import Past, Stored, is_follow_up
 from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.tasks.recovery.rewinding import note_from
 
@@ -23,6 +23,10 @@ _IF_UNCHANGED: Final = (
 _IF_RETRY: Final = (
     "This attempt repeats a call that had failed. If another branch has used that failure, or data"
     " that depends on it, retry the step with ctx.retrying instead"
+)
+_IF_CLIENT: Final = (
+    "If that attribute does not belong to the run, make it a SecretStr, or call the object from a"
+    " module-level function"
 )
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": []}
 
@@ -45,13 +49,18 @@ def change_of(difference: Difference, *, is_retry: bool) -> Change:
         what = f"the handler ends, but {record} was skipped"
     elif visit.record is record:
         what = f"the handler cancelled {record}, but now waits for it"
+    elif visit.call.named and is_follow_up(visit.call.identity):
+        what = f"the handler continues with its other children, but {record} was skipped"
     elif visit.record is not None:
-        what = f"{visit} comes next, but {record} was skipped"
+        other = " with other data" if visit.name == record.name else ""
+        what = f"{visit}{other} comes next, but {record} was skipped"
     elif visit.name == record.name:
         what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
     else:
         what = f"{visit} is new, and comes in place of {record}"
     sentences = [what, _ROLL_BACK, _IF_RETRY if is_retry else _IF_UNCHANGED]
+    if " of its object" in what:
+        sentences.insert(1, _IF_CLIENT)
     if keep is Keep.NOTHING and record.is_decision:
         sentences.insert(1, f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection")
     elif keep is Keep.NOTHING and not record.has_outcome:
@@ -60,6 +69,8 @@ def change_of(difference: Difference, *, is_retry: bool) -> Change:
         sentences.insert(1, "--keep lets the new call run")
     elif keep is Keep.SKIP:
         sentences.insert(1, "--keep continues without it")
+    if isinstance(visit, Visit) and visit.origin.site and not is_follow_up(visit.call.identity):
+        sentences.insert(1, f"The call is at {visit.origin.site}")
     return Change(". ".join(sentences), record, difference)
 
 
@@ -70,7 +81,7 @@ def _entry(record: Stored) -> str:
 def _other_data(visit: Visit, record: Stored) -> str:
     data, name = visit.call.data, visit.name.partition(" ")[2]
     if name.startswith(APPROVAL):
-        return "other content"
+        return "other content or roles"
     if visit.data == record.data:
         return "another count of equal calls"
     is_own = visit.call.internal or bool(visit.call.target) or name.startswith("board.")
@@ -78,7 +89,7 @@ def _other_data(visit: Visit, record: Stored) -> str:
         return "other data"
     names = data.changed_since(record.data)
     if len(names) != 1:
-        return "other data"
+        return "other data (a value was added or removed, or several differ)"
     if visit.call.kind is Kind.WAIT:
         return "another duration" if names == ["duration_ms"] else "other signals"
     return f"another value for {described(visit.call, names[0])}"

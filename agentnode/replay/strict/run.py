@@ -175,7 +175,8 @@ class StrictRun(Run):
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
             " the new value and apply it in the handler, or keep state that does not belong to the"
-            " run in a global variable"
+            " run in a global variable, and reach it from a module-level function instead of"
+            " passing or binding it. Do that also for a shared object that another run may change"
         )
         if self.branches.has_other_threads:
             text += ". If another thread has changed it meanwhile, give the call a copy"
