@@ -254,7 +254,11 @@ class Execution:
         data, seen = self._run.round_trip(self.call, value)
         if seen is MISMATCH:
             if self._run.is_strict:
-                self._run.decode(self.call, data)
+                text = (
+                    f"the transaction was rolled back, because the outcome of {self.call} does not"
+                    f" match its return annotation: {json.loads(data)['$mismatch'][0]}"
+                )
+                self._run.unusable(self.call, PermanentError(text))
             data = self.call.encode(value)  # usually, this raises a more precise error
             self.call.decode(data)
         return data

@@ -1,4 +1,6 @@
-"""Transactions inside `ctx.retrying` under both sets of rules, and equal ones in strict runs."""
+"""Transactions inside `ctx.retrying` under both sets of rules, and mistakes in strict runs."""
+
+from decimal import Decimal
 
 import pytest
 import sqlalchemy as sa
@@ -85,3 +87,19 @@ async def test_equal_calls_on_two_engines_need_keys_in_a_strict_run(cluster, lit
         await cluster.advance(5)
         assert ("Give each call its own key" in (await handle.info()).last_error) == (not key)
         assert copy.texts() == (["tea"] if key else [])
+
+
+async def test_a_strict_run_rolls_back_an_outcome_that_would_not_come_back_equal(cluster, lite):
+    agent = Agent(strict=True)
+
+    def total(session):
+        return Decimal(book(session, "tea"))
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await transaction(ctx, lite.engine, total)
+
+    cluster.work(agent)
+    with pytest.raises(TaskFailedError, match=r"ReplayError: .* rolled back.* type Decimal"):
+        await (await work.submit()).result()
+    assert lite.texts() == []

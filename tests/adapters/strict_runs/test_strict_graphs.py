@@ -122,7 +122,8 @@ async def test_a_retried_node_repeats_only_its_failed_call(cluster, by):
     assert RAN[1:] == [RAN[-1]] * 3
 
 
-async def test_a_call_that_a_failing_sibling_cancelled_runs_again_after_any_crash():
+@pytest.mark.parametrize("sample", [6, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_call_that_a_failing_sibling_cancelled_runs_again_after_any_crash(sample):
     async def slow(state):
         return {"log": [await current_context().step(asyncio.sleep, 5, "slept")]}
 
@@ -136,7 +137,7 @@ async def test_a_call_that_a_failing_sibling_cancelled_runs_again_after_any_cras
         RAN.clear()
         assert await (await start(cluster, graph_of(slow, flaky))).result() == ["slept"]
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 async def test_a_restarted_node_does_not_commit_again_with_other_data(cluster, tmp_path):
@@ -201,3 +202,26 @@ async def test_a_run_is_identified_by_what_it_is_given(cluster, changed):
         assert f"argument {changed!r}" in (await handle.info()).parked
     else:
         assert await handle.result() == "done"
+
+
+async def test_ctx_retrying_continues_a_graph_at_its_checkpoint(cluster):
+    agent = Agent(strict=True)
+
+    async def first(state):
+        RAN.append("first")
+
+    async def second(state):
+        RAN.append("second")
+        if len(RAN) < 4:
+            raise ConnectionError("try again")
+
+    graph = StateGraph(Log).add_sequence([first, second]).add_edge(START, "first").compile()
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> list[str]:
+        with ctx.retrying(Retry(3, backoff_initial_ms=60_000)):
+            return (await run_graph(ctx, graph, {"log": ["input"]}))["log"]
+
+    cluster.work(agent)
+    assert await (await work.submit()).result() == ["input"]
+    assert ["first", *["second"] * 3] == RAN
