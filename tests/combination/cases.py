@@ -10,6 +10,10 @@ from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 
 _POSITIONS = {name: position for position, name in enumerate(PARTS)}
 _MOST_FEATURES = 6
+# A cache hit would skip the write. The default rules warn about that, and a strict run stops.
+IMPOSSIBLE_TRIPLES = [
+    {"strict", cache, write} for cache in ("cache", "hit") for write in ("effect", "transaction")
+]
 
 
 def in_order(names: Iterable[str]) -> tuple[str, ...]:
@@ -23,7 +27,9 @@ def _conflict(one: str, other: str) -> bool:
 
 
 def is_possible(names: Iterable[str]) -> bool:
-    return not any(itertools.starmap(_conflict, itertools.combinations(names, 2)))
+    names = set(names)
+    has_conflict = any(itertools.starmap(_conflict, itertools.combinations(names, 2)))
+    return not has_conflict and not any(map(names.issuperset, IMPOSSIBLE_TRIPLES))
 
 
 def covered_by(names: Iterable[str], size: int) -> set[tuple[str, ...]]:
@@ -39,20 +45,22 @@ def covered_by(names: Iterable[str], size: int) -> set[tuple[str, ...]]:
 
 @functools.cache
 def covering(size: int) -> list[str]:
-    """Start each case with a missing combination, and greedily add the parts that cover most."""
+    """Start each case with a missing combination, and greedily add the parts that cover most.
+    Every second case is strict, if its first parts allow that."""
     wanted = [one for one in itertools.combinations(PARTS, size) if is_possible(one)]
     wanted.sort(key=lambda one: sum(name in FEATURES for name in one))
     missing, cases = set(wanted), []
     for seed in wanted:
         if seed in missing:
-            names = _completed(seed, missing)
+            is_strict = len(cases) % 2 and is_possible([*seed, "strict"])
+            names = _completed(seed, ["strict"] * is_strict, missing)
             missing -= covered_by(names, size)
             cases.append("+".join(in_order(names)))
     return cases
 
 
-def _completed(seed: tuple[str, ...], missing: set[tuple[str, ...]]) -> list[str]:
-    names = list(seed)
+def _completed(seed: tuple[str, ...], more: list[str], missing: set[tuple[str, ...]]) -> list[str]:
+    names = list(in_order([*seed, *more]))
 
     def gain(*added: str) -> int:
         covered = covered_by([*names, *added], len(seed))

@@ -1,10 +1,17 @@
 """The base classes of origins, features and events. Each case gets new instances."""
 
 import json
+import weakref
 
 from agentnode import Context, days, key
 from coord.client import Task, TaskState
 from tests.combination.world import Answer, Call, Order, Run
+
+
+def left_out(observer):
+    """Return a reference through which a step may use and change an object of the trial. To a
+    strict run, it is a library's object, like a client, and so no part of the step's data."""
+    return weakref.ref(observer)
 
 
 class Part:

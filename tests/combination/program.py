@@ -1,6 +1,7 @@
 """The application that a case generates: two model calls, with the features around them."""
 
 from agentnode import Agent, Context, Result, Retry, days
+from tests.combination.parts import left_out
 from tests.combination.world import MAX_ATTEMPTS, QUEUE, WORK, Answer, Order
 
 
@@ -24,6 +25,10 @@ class Program:
         for part in *self.features, trial.origin:
             part.declare(self)
 
+    def named(self, **option: str) -> dict[str, str]:
+        """Return the option that names stored data, if the agent is strict and so needs it."""
+        return option if self.trial.has("strict") else {}
+
     def handler(self):
         async def work(ctx: Context, order: Order) -> Result[Answer]:
             return await self.serve(ctx, order)
@@ -41,10 +46,15 @@ class Program:
         return Result(answer, **commit)
 
     async def ask(self, ctx: Context, order: Order, stage: str, minutes: int = 2) -> str:
+        program = left_out(self)
+
         async def model(order: Order, stage: str) -> str:
-            call = self.trial.model.begin(ctx, order, stage, self.release)
-            for feature in self.features:
-                feature.in_call(ctx, call)
-            return await self.trial.model.respond(call, minutes)
+            return await program().call_model(ctx, order, stage, minutes)
 
         return await ctx.step(model, order, stage)
+
+    async def call_model(self, ctx: Context, order: Order, stage: str, minutes: int) -> str:
+        call = self.trial.model.begin(ctx, order, stage, self.release)
+        for feature in self.features:
+            feature.in_call(ctx, call)
+        return await self.trial.model.respond(call, minutes)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.combination.cases import covering
+from tests.combination.cases import covering, in_order, is_possible
 from tests.combination.catalog import ORIGINS
 from tests.combination.verdict import judge
 
@@ -21,6 +21,7 @@ REGRESSIONS = [
 PAIRS = [
     pytest.param(case, marks=pytest.mark.slow) for case in covering(2) if case not in REGRESSIONS
 ]
+SWITCHED = [set(case.split("+")) ^ {"strict"} for case in REGRESSIONS + covering(2)]
 
 
 @pytest.mark.parametrize("case", REGRESSIONS + PAIRS)
@@ -28,6 +29,13 @@ async def test_pairs(case):
     verdict = await judge(case)
     if not verdict.passed:
         pytest.fail(verdict.report(), pytrace=False)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("case", ["+".join(in_order(one)) for one in SWITCHED if is_possible(one)])
+async def test_pairs_under_the_other_rules(case):
+    await test_pairs(case)
 
 
 @pytest.mark.slow
@@ -54,6 +62,8 @@ def test_triples(origin):
         "mailbox+effect+budget+send+crash",
         "subscriber+ordered+effect+rename",
         "mailbox+transaction+middleware+restore",
+        "child+budget+effect+retrying+strict+crash",
+        "subscriber+ordered+retrying+strict+transaction+rename",
     ],
 )
 async def test_a_thousand_runs_in_flight(case):

@@ -5,7 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from tests.combination.cases import covering
+from tests.combination.cases import IMPOSSIBLE_TRIPLES, covering
 from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 from tests.combination.trial import Trial
 from tests.combination.verdict import judge
@@ -19,7 +19,7 @@ def uncovered(cases, size):
 
     def is_wanted(names):
         has_two = any(len(names & kind.keys()) > 1 for kind in (ORIGINS, EVENTS))
-        return not has_two and not any(names.issuperset(pair) for pair in IMPOSSIBLE)
+        return not has_two and not any(map(names.issuperset, [*IMPOSSIBLE, *IMPOSSIBLE_TRIPLES]))
 
     def disabled(names, among):
         return {name for name in names if PARTS[name].disabled_by.keys() & among}
@@ -35,6 +35,12 @@ def uncovered(cases, size):
 def test_every_possible_combination_is_covered(size):
     assert uncovered(covering(size), size) == []
     assert uncovered(covering(size)[:-1], size) != []
+
+
+def test_every_part_runs_under_both_kinds_of_rules():
+    cases = [set(case.split("+")) for case in covering(2)]
+    assert set().union(*(one for one in cases if "strict" not in one)) == PARTS.keys() - {"strict"}
+    assert 0.4 < sum("strict" in one for one in cases) / len(cases) < 0.6
 
 
 def test_parts_have_distinct_names_and_refer_to_existing_ones():
@@ -59,6 +65,21 @@ async def test_an_impossible_pair_is_refused(origin, feature):
         refusal = str(error)
     words = ("hedge", "cache_ms", "concurrency key", "a chat task")
     assert any(word in refusal for word in words), refusal
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("features", "refusal"),
+    [
+        ("notebook", "changed its argument 'notebook'"),
+        ("cache+effect", "a cache hit skips it"),
+        ("cache+transaction", "a cache hit skips it"),
+    ],
+)
+async def test_a_strict_run_refuses_what_is_impossible(features, refusal):
+    trial = Trial(f"submit+{features}+strict+crash")
+    async with trial.finished():
+        assert refusal in trial.tasks[trial.runs[0].root].last_error
 
 
 @pytest.mark.slow

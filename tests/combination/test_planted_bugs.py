@@ -2,6 +2,7 @@
 
 import pkgutil
 from dataclasses import replace
+from uuid import uuid4
 
 import pytest
 
@@ -163,6 +164,11 @@ BUGS = {
         "submit+events+retry",
         "coord.core.events.of_tasks.state_changed",
         returns(None),
+    ),
+    "a_step_is_tried_as_its_policy_says": (
+        "submit+retrying+strict+crash",
+        "agentnode.replay.retries.aside_key",
+        lambda original, *args: original(*args) + uuid4().hex,  # a replay finds no earlier try
     ),
     "a_changed_priority_applies": (
         "submit+key+priority+crash",

@@ -32,6 +32,8 @@ NEWER_FEATURES = (
     "notebook",
     "priority",
     "requests",
+    "retrying",
+    "strict",
     "transaction",
 )
 

@@ -1,5 +1,6 @@
 """A finished run, whose children are purged, is forked with another order, and at every point."""
 
+import asyncio
 from functools import partial
 
 from coord.client import BulkAction, TaskFilter
@@ -24,7 +25,17 @@ class Fork(Event):
             root = await trial.insist(partial(origin.fork, source, point, order))
             fork = trial.add_run(order, root=root, source=source)
             trial.note(f"{fork} is a fork at {point}")
+            if order != source.order and trial.has("strict") and not trial.has("node"):
+                await self.rerun_when_parked(root)
             await origin.wait(fork)
+
+    async def rerun_when_parked(self, task_id: str) -> None:
+        """A strict fork does not discard a copied step that its new payload contradicts."""
+        while not (task := await self.client.tasks.get(task_id)).finished:
+            if task.parked:
+                await self.client.tasks.resolve(task_id, rerun=True)
+                return
+            await asyncio.sleep(10)
 
     async def took_effect(self):
         return any(run.source and run.answer for run in self.trial.runs)

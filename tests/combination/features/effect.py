@@ -1,6 +1,6 @@
 """A side effect that must not be repeated."""
 
-from tests.combination.parts import Feature
+from tests.combination.parts import Feature, left_out
 
 
 class Effect(Feature):
@@ -10,8 +10,10 @@ class Effect(Feature):
         self.payments = []
 
     async def between_calls(self, ctx, program, answer):
+        bank = left_out(self)
+
         async def pay() -> None:
-            self.payments.append(ctx.task_id)
+            bank().payments.append(ctx.task_id)
 
         await ctx.once(pay, key="pay")
 

@@ -6,6 +6,7 @@ from tests.combination.parts import Feature
 
 class Notebook(Feature):
     name = "notebook"
+    impossible = {"strict": "a strict step may not change its arguments"}
 
     async def prepare(self):
         self.has_written = False

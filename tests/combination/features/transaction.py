@@ -1,11 +1,15 @@
 """A write to a SQL database that must commit once."""
 
 import tempfile
+from contextlib import nullcontext
 
-from tests.combination.parts import Feature
+from agentnode import Retry
+from tests.combination.parts import Feature, left_out
 
 
 class Transaction(Feature):
+    """With `retrying`, the first try of each task fails after it has written its row."""
+
     name = "transaction"
 
     async def prepare(self):
@@ -13,16 +17,24 @@ class Transaction(Feature):
 
         folder = self.trial.cleanup.enter_context(tempfile.TemporaryDirectory())
         self.database = self.trial.cleanup.enter_context(sqlite(folder))
+        self.tried = set()  # task IDs
 
     async def between_calls(self, ctx, program, answer):
         from coord.integrations.sql import transaction
         from tests.support.databases import book
 
+        feature, is_flaky = left_out(self), self.trial.has("retrying")
+
         def book_draft(session, draft: str) -> int:
-            return book(session, f"{ctx.task_id} {draft}")
+            row = book(session, f"{ctx.task_id} {draft}")
+            if is_flaky and ctx.task_id not in feature().tried:
+                feature().tried.add(ctx.task_id)
+                raise ConnectionError("the price list is unreachable")
+            return row
 
         engine = self.database.engine
-        answer.notes["row"] = await transaction(ctx, engine, book_draft, answer.drafts[0])
+        with ctx.retrying(Retry(2)) if is_flaky else nullcontext():
+            answer.notes["row"] = await transaction(ctx, engine, book_draft, answer.drafts[0])
 
     async def took_effect(self):
         return bool(self.database.rows())

@@ -2,6 +2,8 @@
 
 from collections import Counter, defaultdict
 
+_RETRIED = ("reserve", "book_draft")  # the steps that fail in `ctx.retrying`
+
 
 async def middleware_follows_each_run(trial):
     if not (seen := trial.features.get("middleware")):
@@ -9,7 +11,7 @@ async def middleware_follows_each_run(trial):
     if seen.open or not all(seen.uses):
         yield f"{seen.uses.count(False)} steps had no connection, and {seen.open} left theirs open"
     failed = Counter(call.task_id for call in trial.model.calls if call.outcome == "failed")
-    reported = Counter(task_id for task_id, _ in seen.errors)
+    reported = Counter(task_id for task_id, name in seen.errors if name not in _RETRIED)
     callers = {call.task_id for call in trial.model.calls}
     for task_id in callers:
         if reported[task_id] != failed[task_id]:

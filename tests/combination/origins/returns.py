@@ -1,5 +1,7 @@
 """Tasks that return to their queue."""
 
+from collections import Counter
+
 from agentnode import Context, Result
 from tests.combination.parts import Origin
 from tests.combination.world import Answer, Order
@@ -49,12 +51,12 @@ class Resumed(Origin):
     resumed = False
 
     async def prepare(self):
-        self.leases = {}
+        self.executions = Counter()
 
     async def between_calls(self, ctx, program, answer):
-        lease = self.leases.setdefault(ctx.task_id, ctx.fencing_token)
+        self.executions[ctx.task_id] += 1
         await ctx.sleep(30_000)
-        self.resumed |= ctx.fencing_token != lease
+        self.resumed |= self.executions[ctx.task_id] > 1
 
     async def took_effect(self):
         return self.resumed

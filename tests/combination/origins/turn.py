@@ -21,7 +21,7 @@ class ChatTurn(Origin):
     def declare(self, program):
         from coord.integrations.chat import chat_task  # older releases import this module too
 
-        options = dict(program.options)
+        options = program.options | program.named(conversations="desk")
         if options["concurrency"].strategy == "ordered":  # as every conversation is
             del options["concurrency"]
 
