@@ -100,6 +100,7 @@ class StrictRun(Run):
         self._last_observed: dict[str, Slot] = {}  # by scope
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
         self._cancellations: dict[Slot, dict[str, Any]] = {}
+        self._cut_short: set[Slot] = set()  # steps whose inner calls the end of the run has stopped
         self._stalled: Record | None = None
         self._has_calls = self._has_result = False
         self._varies = ""  # why the handler may make no durable call
@@ -262,9 +263,15 @@ class StrictRun(Run):
     def check(self) -> None:
         """After a failed attempt, a branch that it has left behind could answer a failure that the
         retry repeats."""
-        super().check()
-        if self.has_ended and not self._has_result:
-            raise self._left_behind()
+        is_refused = True
+        try:
+            super().check()
+            if self.has_ended and not self._has_result:
+                raise self._left_behind()
+            is_refused = False
+        finally:
+            if is_refused and (step := current_step()) is not None:
+                self._cut_short.add(step.slot)
 
     def _count(self, call: Call, origin: Origin) -> Slot:
         if self._varies:
@@ -401,7 +408,8 @@ class StrictRun(Run):
 
     def leave(self, call: Call, slot: Slot, commits: bool) -> None:
         is_threaded = self.branches.has_other_threads and threading.get_ident() != self._thread
-        if is_threaded and self._visits[slot].is_replayed:
+        (visit := self._visits[slot]).has_value = True
+        if is_threaded and visit.is_replayed:
             time.sleep(_REACTION_S)
         if call.kind is Kind.EFFECT:
             self._effect_keys.ended(call, None)
@@ -413,6 +421,8 @@ class StrictRun(Run):
 
     def _close(self, visit: Visit) -> None:
         self._visits.pop(visit.slot, None)
+        if not (visit.has_value or visit.origin.scope is None or self.is_recording):
+            self._cut_short.add(visit.origin.scope.slot)
         self.branches.events += 1
         is_shared = visit.call.named and visit.slot.address.counts[-1] > 1 and not visit.record
         if not (is_shared or (visit.record and visit.record.standing is Standing.FREE)):
@@ -444,7 +454,10 @@ class StrictRun(Run):
                         self.gate.read(judge, record)
 
     def returned(self, slot: Slot) -> None:
-        """The outcome of a step is a result, so it needs all records inside the step."""
+        """The outcome of a step is a result, so it needs all records inside the step. It does not
+        count if the step has caught the exception with which the run was ending."""
+        if slot in self._cut_short:
+            raise self.suspension() if self.is_suspended else self._left_behind()
         if self.gate.past.records:
             with self._lock:
                 judge = self.gate.judge_of(scope_mark(slot.scope))
@@ -536,6 +549,7 @@ class StrictRun(Run):
             await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
             waited_s += pause_s
         for visit in [*self._visits.values()]:
+            self._cut_short.add(visit.slot)
             if visit.task is not None:
                 visit.task.cancel()
 

@@ -398,3 +398,18 @@ async def test_a_crashed_worker_starts_no_step_in_a_finally_block(app):
     await app.crash()
     await app.result()
     assert world.ledger == ["build", "destroy"]
+
+
+async def test_a_step_whose_inner_calls_were_refused_is_not_recorded(app):
+    async def report(ctx):
+        async def research():
+            await ctx.step(slowly, "plan", 1)
+            found = await asyncio.gather(ctx.step(act, "search"), return_exceptions=True)
+            return repr(found)
+
+        return await asyncio.gather(ctx.step(research), ctx.step(act, "flaky"))
+
+    world.outages["flaky"] = 1
+    await app.deploy(report)
+    assert await app.result() == ["['search']", "flaky"]
+    assert sorted(world.ledger) == ["flaky", "plan", "search"]
