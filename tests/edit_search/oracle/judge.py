@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from tests.edit_search.oracle.ledger import (
+    ENCLOSING,
     SERVED,
     Action,
     Answer,
@@ -44,8 +45,9 @@ async def faults(ledger: Ledger) -> list[Fault]:
     if ledger.states[root.scope.task] not in FINISHED or root.final.ending is None:
         return []
     found = []
-    for history in histories.values():
-        if history.final.ending and ledger.states[history.scope.task] in FINISHED:
+    for scope, history in histories.items():
+        is_used = scope.step is None or histories[Scope(scope.task)].has_seen(scope.step)
+        if history.final.ending and is_used and ledger.states[scope.task] in FINISHED:
             found += await history.faults()
     ending = root.reference.ending
     if ledger.states[root.scope.task] == "completed" and ending and ending.value != ledger.result:
@@ -156,10 +158,21 @@ class _History:
         for answer in self._of_type(Answer):
             if answer.outcome.error is not None or delivered.get(answer.call) is answer.outcome:
                 continue
+            if answer.call.name == ENCLOSING and not self._was_seen(answer):
+                continue  # only its inner calls have reached the world
             is_last = self._last_answer(answer.call) is answer
             is_cancelled = is_last and answer.call in self.calls
             if self._was_seen(answer) or not (is_cancelled or self._has_crashed(answer.execution)):
                 yield "lost_outcome", f"the reference lacks {answer.call}: {answer.outcome}"
+
+    def has_seen(self, call: Call) -> bool:
+        """Return whether the program has seen the last answer to a call, be it a value or not."""
+        answer = self._last_answer(call)
+        later = self._entries[self._entries.index(answer) :] if answer else []
+        return any(
+            isinstance(one, Observation) and one.call == call and _is_from_service(one)
+            for one in later
+        )
 
     def _was_seen(self, answer: Answer) -> bool:
         for one in self._entries[self._entries.index(answer) + 1 :]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 SERVED = ("step", "once")  # the methods whose function calls a service
+ENCLOSING = "nested"  # the step function that makes durable calls of its own
 
 
 @dataclass(frozen=True)
