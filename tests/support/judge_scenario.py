@@ -19,7 +19,7 @@ from agentnode.replay.strict.judge import Call, Judge, Notes, Record
 def _fields(text):
     label, *options = text.split()
     name, _, data = label.partition(":")
-    fields = {"id": label, "name": f"step {name}", "data": data}
+    fields = {"id": label, "name": f"step {name.replace('_', ' ')}", "data": data}
     for key, _, value in (one.partition("=") for one in options):
         is_number = key in ("repeats", "made_before")
         fields[key] = int(value) if is_number else value or True

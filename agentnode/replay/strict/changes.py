@@ -9,11 +9,10 @@ import gc
 import inspect
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from contextlib import suppress
 from functools import partial
 from operator import is_
 from types import BuiltinMethodType, CellType, FunctionType, MethodType
-from typing import Any
+from typing import Any, Final
 
 import msgpack
 
@@ -33,6 +32,8 @@ from agentnode.replay.strict.data import (
     UnusableError,
 )
 
+_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes})
+
 Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
 """Called with the name of what a call has changed. It returns items to write, or raises."""
 
@@ -44,9 +45,14 @@ class Watch:
         self._call, self._application, self._report = call, application, report
         self._is_alone = is_alone
         self._before: Data = call.data if is_alone else self._read()
-        self._images = {name: _image_of(one) for name, one in self._before.values.items()}
-        self._holders = [] if is_alone else _holders_of(call, self._before, Reader(application))
-        self._contents, self._hidden = _contents_of(self._holders)
+        self._images = {
+            name: _image_of(one)
+            for name, one in self._before.values.items()
+            if type(one) not in _IMMUTABLE
+        }
+        if not is_alone:
+            self._holders = _holders_of(call, self._before, Reader(application))
+            self._contents, self._hidden = _contents_of(self._holders)
         self._authors: set[bool] = set()  # of the changes so far; True stands for the call
         self._is_watched = False
 
@@ -80,7 +86,10 @@ class Watch:
         values = reader.values_of(call.function, call.args, call.kwargs)
         same = {FUNCTION}
         for name, value in values.items():
-            if (image := self._images.get(name)) is not None and image == _image_of(value):
+            if name not in self._images:
+                if value is old.values.get(name):
+                    same.add(name)
+            elif (image := self._images[name]) is not None and image == _image_of(value):
                 same.add(name)
         if len(same) > len(values) and same.issuperset(old.values):
             return ()
@@ -98,11 +107,10 @@ class Watch:
 
 def _image_of(value: object) -> object:
     """Return a copy of built-in data to compare, which is much cheaper than a digest."""
-    if type(value) in (str, int, float, bool, bytes):
-        return type(value), value
-    with suppress(TypeError, ValueError, OverflowError):
+    try:
         return msgpack.packb(value, strict_types=True)
-    return None
+    except (TypeError, ValueError, OverflowError):
+        return None
 
 
 def described(call: Call, name: str) -> str:

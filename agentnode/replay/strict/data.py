@@ -203,6 +203,8 @@ class Reader:
         return is_library(str(kind.__module__), self._application)
 
     def _text(self, value: Any) -> str:
+        if type(value) is str:
+            return encode_basestring_ascii(value)
         encoder = json.JSONEncoder(sort_keys=True, default=self._stand_in, separators=(",", ":"))
         try:
             try:
@@ -325,9 +327,9 @@ def _attributes_of(value: Any) -> dict[str, Any]:
     if isinstance(value, pydantic.BaseModel):
         return {**vars(value), **(value.model_extra or {}), **(value.__pydantic_private__ or {})}
     found: dict[str, Any] = {}
-    with suppress(AttributeError):
-        found.update(object.__getattribute__(value, "__dict__"))
     kind: type = type(value)
+    if kind.__dictoffset__:
+        found.update(object.__getattribute__(value, "__dict__"))
     for name, slot in _slots_of(kind):
         with suppress(AttributeError):
             found[name] = slot.__get__(value)

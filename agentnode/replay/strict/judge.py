@@ -287,8 +287,10 @@ class Judge:
         calls = [one for one in self._waiting if one.branch == record.branch] or [*self._waiting]
         call = next((one for one in calls if one.record is None), calls[0] if calls else None)
         if call is not None and call.record is None:
-            is_safe = not any(one.is_decision for one in self.unreached()) or _kind(call) == "step"
-            keep = Keep.INSERT if is_safe and not is_approval else Keep.NOTHING
+            # Nothing shows whether the handler would still reach a decision after the new call.
+            ahead = [one.name for one in self.unreached() if one.is_decision]
+            is_guarded = is_approval or any(one.startswith("step approve ") for one in ahead)
+            keep = Keep.NOTHING if is_guarded or (ahead and _kind(call) != "step") else Keep.INSERT
             return Difference(record, call, keep)
         return Difference(record, call, Keep.NOTHING if record.is_decision else Keep.SKIP)
 

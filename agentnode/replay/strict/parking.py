@@ -43,7 +43,7 @@ class Change(NamedTuple):
 
 def change_of(difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""
-    record, visit, keep = difference
+    record, visit, _ = difference
     assert isinstance(record, Stored)
     if not isinstance(visit, Visit):
         what = f"the handler ends, but {record} was skipped"
@@ -58,20 +58,34 @@ def change_of(difference: Difference, *, is_retry: bool) -> Change:
         what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
     else:
         what = f"{visit} is new, and comes in place of {record}"
-    sentences = [what, _ROLL_BACK, _IF_RETRY if is_retry else _IF_UNCHANGED]
-    if " of its object" in what:
-        sentences.insert(1, _IF_CLIENT)
-    if keep is Keep.NOTHING and record.is_decision:
-        sentences.insert(1, f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection")
-    elif keep is Keep.NOTHING and not record.has_outcome:
-        sentences.insert(1, "Its outcome is unknown: check whether it has happened")
-    elif keep is Keep.INSERT:
-        sentences.insert(1, "--keep lets the new call run")
-    elif keep is Keep.SKIP:
-        sentences.insert(1, "--keep continues without it")
-    if isinstance(visit, Visit) and visit.origin.site and not is_follow_up(visit.call.identity):
-        sentences.insert(1, f"The call is at {visit.origin.site}")
-    return Change(". ".join(sentences), record, difference)
+    site = (
+        visit.origin.site
+        if isinstance(visit, Visit) and not is_follow_up(visit.call.identity)
+        else ""
+    )
+    sentences = [
+        what,
+        site and f"The call is at {site}",
+        _about_keep(difference),
+        _IF_CLIENT if " of its object" in what else "",
+        _ROLL_BACK,
+        _IF_RETRY if is_retry else _IF_UNCHANGED,
+    ]
+    return Change(". ".join(filter(None, sentences)), record, difference)
+
+
+def _about_keep(difference: Difference) -> str:
+    record, visit, keep = difference
+    if keep is Keep.INSERT:
+        return "--keep lets the new call run"
+    if keep is not Keep.NOTHING:
+        return "--keep continues without it" if keep is Keep.SKIP else ""
+    if record.is_decision:
+        return f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection"
+    if not record.has_outcome:
+        return "Its outcome is unknown: check whether it has happened"
+    is_new = visit is not None and visit.record is None
+    return "--keep does not guess among several calls, or let one pass a decision" if is_new else ""
 
 
 def _entry(record: Stored) -> str:

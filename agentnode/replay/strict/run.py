@@ -163,10 +163,8 @@ class StrictRun(Run):
 
     def given_to(self, call: Call, slot: Slot) -> Given | None:
         data = call.data
-        if data is None or not is_of_application(call):
-            return None
-        function = inner_function(call.function)
-        if not data.is_mutable and type(function) is FunctionType and not function.__closure__:
+        is_plain = type(function := call.function) is FunctionType and not function.__closure__
+        if data is None or (is_plain and not data.is_mutable) or not is_of_application(call):
             return None
         is_alone = self.branches.is_sequential and self._visits[slot].judge is None
         return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
@@ -263,15 +261,12 @@ class StrictRun(Run):
     def check(self) -> None:
         """After a failed attempt, a branch that it has left behind could answer a failure that the
         retry repeats."""
-        is_refused = True
-        try:
+        if self.mistakes or not self.is_recording:
+            if not self._has_result and (step := current_step()) is not None:
+                self._cut_short.add(step.slot)
             super().check()
             if self.has_ended and not self._has_result:
                 raise self._left_behind()
-            is_refused = False
-        finally:
-            if is_refused and (step := current_step()) is not None:
-                self._cut_short.add(step.slot)
 
     def _count(self, call: Call, origin: Origin) -> Slot:
         if self._varies:

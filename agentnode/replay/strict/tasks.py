@@ -16,6 +16,7 @@ from typing import Any, Final
 from agentnode.replay.strict.data import Reader, UnusableError
 
 _FACTORY_DEPTH: Final = 8  # the frames between a task factory and `as_completed`
+_AS_COMPLETED: Final = asyncio.as_completed.__code__
 _MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
 
 
@@ -32,13 +33,13 @@ class NumberedTask(asyncio.Task[Any]):
 
 def as_completed_in(frame: FrameType | None) -> FrameType | None:
     """Return the frame of the `as_completed` that is creating a task, if it is."""
-    for _ in range(_FACTORY_DEPTH):
-        if frame is None or frame.f_code is asyncio.as_completed.__code__:
-            return frame
-        if not str(frame.f_globals.get("__name__")).startswith(_MACHINERY):
-            return None
-        frame = frame.f_back
-    return None
+    between = []
+    while frame is not None and frame.f_code is not _AS_COMPLETED:
+        between.append(frame)
+        frame = frame.f_back if len(between) < _FACTORY_DEPTH else None
+    # A generator that it consumes may create tasks of its own.
+    modules = (str(one.f_globals.get("__name__")) for one in between)
+    return frame if frame and all(one.startswith(_MACHINERY) for one in modules) else None
 
 
 class Batch:
