@@ -192,7 +192,8 @@ class Judge:
         if record is None and self._notes.kept.get(call.id) == "":
             return True
         ahead = (one for one in (self.next, next(iter(self._open), None)) if one is not None)
-        return all(call.repeats and one.standing is Standing.DEFERRED for one in ahead)
+        goes_first = call.repeats or (record is not None and record.is_follow_up)
+        return all(goes_first and one.standing is Standing.DEFERRED for one in ahead)
 
     def release(self) -> list[Call]:
         """Return the waiting calls that may now proceed."""

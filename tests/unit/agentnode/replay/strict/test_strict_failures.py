@@ -413,3 +413,24 @@ async def test_a_step_whose_inner_calls_were_refused_is_not_recorded(app):
     await app.deploy(report)
     assert await app.result() == ["['search']", "flaky"]
     assert sorted(world.ledger) == ["flaky", "plan", "search"]
+
+
+async def test_a_repeated_call_overtakes_siblings_that_have_called_children(app):
+    async def fan_out(ctx):
+        permits = asyncio.Semaphore(1)
+
+        async def one(item):
+            async with permits:
+                await ctx.step(slowly, item, 1)
+                await ctx.call(app.child, f"child {item}")
+                await ctx.once(act, "sent", item, key=item)
+
+        for error in filter(None, await asyncio.gather(*map(one, "ab"), return_exceptions=True)):
+            raise error
+        await ctx.wait("go")
+
+    world.outages["a"] = 1
+    await app.deploy(fan_out)
+    await app.signal()
+    await app.result()
+    assert world.ledger == ["b", "child b", "sent b", "a", "child a", "sent a"]
