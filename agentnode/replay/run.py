@@ -155,7 +155,7 @@ class Run(ABC):
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
         if entries:
-            self.history.load(entries)
+            self.history.load(entries := self._in_force(entries))
         await self._loaded(entries)
 
     def _is_sequential(self) -> bool:
@@ -558,6 +558,10 @@ class Run(ABC):
         return (TaskSuspended if self.in_threads else failures.Unwinding)(self._suspended_for)
 
     # ---- the rules: the beginning and the end
+
+    def _in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
+        """Return the entries that count."""
+        return entries
 
     @abstractmethod
     async def _loaded(self, entries: Sequence[JournalEntry]) -> None:

@@ -77,9 +77,13 @@ class Answers:
             and (is_cancelled or id(one.error) in causes or one.is_known_to(branch, event))
         ]
         for one in answered:
-            one.is_answered = True
-            del self.unanswered[one.slot]
+            self.settle(one)
         return bool(answered)
+
+    def settle(self, failure: Failure) -> None:
+        """Make a failure final."""
+        failure.is_answered = True
+        self.unanswered.pop(failure.slot, None)
 
     def replaced_by(self, identity: Hashable, branch: Branch, event: int) -> Slot | None:
         """Return the failed call that an equal one tries again, whose idempotency key it takes."""

@@ -81,6 +81,7 @@ class Gate:
         self._watcher: asyncio.Task[None] | None = None
         self._ending: Turn | None = None  # while the handler's result waits
         self._remarks = itertools.count(1)
+        self.has_continued = False  # it has deferred records, so repeated calls may have run
         self.unbound: set[str] = set()  # see `Judge` for these scopes
 
     def judge_of(self, scope: str) -> Judge | None:
@@ -284,6 +285,7 @@ class Gate:
         return branches.activity(tasks)
 
     def _defer(self, judge: Judge, *, only_follow_ups: bool) -> None:
+        self.has_continued = True
         ids = [one.id for one in judge.defer(only_follow_ups=only_follow_ups)]
         self._run.journal.submit([self.remark(Remark.DEFERRED, ids)], lambda _: None)
         self._progress += 1

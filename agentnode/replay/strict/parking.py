@@ -114,7 +114,7 @@ def note_of(change: Change, past: Past, source: str) -> dict[str, Any]:
     note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": source}
     if (first := change.first) is None:
         return note | _NO_RERUN
-    start = first.number or len(past.entries) + 1
+    start = first.number or first.position
     rerun = note_from(start, past.entries)
     note |= {name: rerun[name] for name in _NO_RERUN} | {"from": [start]}
     if change.difference is None:

@@ -56,6 +56,13 @@ class Remark(StrEnum):
     KEPT = "kept"  # an item of `Notes.kept`
     STALLED = "stalled"  # the ID of a record for which a replay has waited too long
     BEGUN = "begun"  # the key and marks of an effect that had not happened, and has other data now
+    REVOKED = "revoked"  # see `agentnode.replay.strict.revoking`
+
+    @classmethod
+    def of(cls, entry: JournalEntry) -> Remark | None:
+        """Return the kind of an entry that is a remark."""
+        is_remark = entry.stored_key.startswith(ASIDE_KEY + _SUBJECT)
+        return cls(entry.key.split(" ")[-2]) if is_remark else None
 
     def item(self, content: object, number: int, token: int) -> JournalWrite:
         """Return the item that writes it. `number` is unique under the fencing token."""
@@ -139,8 +146,8 @@ class Past:
         key, history = entry.stored_key, self._history
         if entry.state in _EFFECTS:
             self.effects[key] = entry, hints_in(entry.marks)
-        elif key.startswith(ASIDE_KEY + _SUBJECT):
-            self._read_remark(Remark(entry.key.split(" ")[-2]), entry)
+        elif (remark := Remark.of(entry)) is not None:
+            self._read_remark(remark, entry)
         elif Aside.KEY_READ.describes(entry):
             self._open[self._slot_in(entry.outcome.decode())] = entry.number
         elif key.startswith(PARKED_KEY):

@@ -60,6 +60,7 @@ from agentnode.replay.strict.records import (
     is_follow_up,
     name_and_data,
 )
+from agentnode.replay.strict.revoking import Revocations
 from coord.client.journal_types import PARKED_KEY, STRICT_HINT
 
 STRICT_LEVEL: Final = 11
@@ -100,6 +101,7 @@ class StrictRun(Run):
         self._last_observed: dict[str, Slot] = {}  # by scope
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
         self._cancellations: dict[Slot, dict[str, Any]] = {}
+        self._revocations = Revocations((), source)
         self._cut_short: set[Slot] = set()  # steps whose inner calls the end of the run has stopped
         self._stalled: Record | None = None
         self._has_calls = self._has_result = False
@@ -113,6 +115,10 @@ class StrictRun(Run):
     @cached_property
     def _nodes(self) -> Nodes:
         return Nodes(self.history)
+
+    def _in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
+        self._revocations = Revocations(entries, self.source)
+        return [one for one in entries if not self._revocations.ignores(one)]
 
     async def _loaded(self, entries: Sequence[JournalEntry]) -> None:
         claim = self.held.claim
@@ -474,7 +480,10 @@ class StrictRun(Run):
     def _failure_of(self, visit: Visit) -> Failure:
         inside = "" if visit.call.kind is Kind.WAIT else visit.origin.inside
         failure = Failure(visit.slot, inside, visit.caller, visit.task, self.branches.events + 1)
-        return self._answers.add(failure, visit.call.identity)
+        failure = self._answers.add(failure, visit.call.identity)
+        if visit.slot.failure and visit.slot.failure.position < self._revocations.final_before:
+            self._answers.settle(failure)
+        return failure
 
     def causes_of(self, slot: Slot, error: BaseException | None) -> list[str]:
         """The failures inside a step are repeated with it, unless it has answered them."""
@@ -652,7 +661,21 @@ class StrictRun(Run):
     def note_of(self) -> dict[str, Any] | None:
         return self.change and parking.note_of(self.change, self.gate.past, self.source)
 
+    def _revocation(self) -> list[object] | None:
+        """A replayed failure would hide a difference inside its step, and cannot take back the
+        retry of a failed child."""
+        past = self.gate.past
+        if self.change is None or self.gate.has_continued or self.services.hold is not None:
+            return None
+        has_children = any(is_follow_up(one.address.identity) for one in past.repeats)
+        is_at_top = self.change.first in past.records.get("", ())
+        may_begin = bool(self._repeating) and is_at_top and not has_children
+        return self._revocations.in_place_of_parking(past, may_begin=may_begin)
+
     async def _parking(self, outcome: Outcome) -> Unhandled | None:
+        if (trial := self._revocation()) is not None:
+            await self._write(self.gate.remark(Remark.REVOKED, trial))
+            return Unhandled("the retry does not reach the run's records", delay_ms=1)
         if (note := self.note_of()) is not None:
             key = f"{PARKED_KEY}{self.held.claim.fencing_token}"
             if note != self.gate.past.parked:

@@ -314,8 +314,44 @@ async def test_a_repeated_call_does_not_overtake_the_effect_of_other_code(app):
 
     world.outages["shipped"] = 1
     await app.deploy(order)
-    assert "This attempt repeats a call that had failed" in await app.parked()
+    for _ in range(2):
+        assert "The failure of step 'slowly' is final" in await app.error()
+        await app.retry()
     assert world.ledger == ["refunded"]
+
+
+async def crawl(ctx, label):
+    errors = []
+
+    async def one(what, seconds):
+        try:
+            await ctx.step(slowly, what, seconds)
+        except ConnectionError as error:
+            errors.append(error)
+        else:
+            await ctx.step(act, label, len(errors) if label == "count" else "")
+
+    await asyncio.gather(one("a", 1), one("b", 2))
+    if errors:
+        raise errors[0]
+
+
+async def test_a_failure_that_a_sibling_has_learned_of_is_final(app):
+    world.outages["a"] = 1
+    await app.deploy(crawl, "count")
+    assert "is final" in await app.error()
+    assert world.ledger == ["b", "count 1"]
+
+
+async def test_an_edit_does_not_make_a_failure_final(app):
+    world.outages["a"] = 1
+    await app.deploy(crawl, "old", attempts=1)
+    await app.deploy(crawl, "new")
+    await app.retry()
+    assert "step 'act' has another value" in await app.parked()
+    await app.deploy(crawl, "old")
+    await app.result()
+    assert world.ledger == ["b", "old ", "a", "old "]
 
 
 async def test_a_repeated_call_overtakes_its_fan_out_at_a_pool_of_connections(app):
