@@ -53,7 +53,7 @@ R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
 CHILDREN_LEVEL: Final = 8
-_TYPE: Final = "t"  # precedes `_type_mark` in a token; releases up to 0.5.0 wrote neither
+_MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
 _ABANDONED: Final = "its parent has cancelled the call"
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
@@ -107,7 +107,8 @@ class ChildCall(Generic[R]):
         read = partial(self.kind.read, self.ids[0], self._result)
         value = await read_or_park(self._run, self._on_loop, read)
         kind, run = self.kind.result_type, self._run
-        if kind is not None and self._token.partition(_TYPE)[2] not in ("", self._type_mark()):
+        is_marked = self._token[12:13] == _MARKED
+        if kind is not None and is_marked and not self._token.endswith(self._type_mark()):
             for returns, data in parts_of(kind, self._result):
                 keeping = keep_fields(run, run.origin(), f"child {self.kind.name!r}", data, returns)
                 await keeping if self._on_loop is None else self._on_loop(keeping)
@@ -184,7 +185,8 @@ class ChildCall(Generic[R]):
 
     def _drawing_as(self, name: str) -> Call:
         def draw(arguments: object) -> Any:
-            return f"{uuid.uuid4().hex[:25]}{_TYPE}{self._type_mark()}"
+            token, mark = uuid.uuid4().hex, self._type_mark()  # clients expect 32 hex digits
+            return f"{token[:12]}{_MARKED}{token[13:26]}{mark}" if mark else token
 
         draw.__name__ = f"child {name}"
         try:

@@ -51,13 +51,15 @@ class Site:
         assert broker.host == "127.0.0.1"
         self.brokers = f"{broker.host}:{broker.port}"
         self.feeders: list[subprocess.Popen[bytes]] = []
+        self.failed: set[str] = set()
         self.produced: dict[bytes, list[int]] = defaultdict(list)
         self.ran: dict[bytes, dict[str, int]] = defaultdict(dict)  # by task, in order
 
     def note(self, key: bytes, value: dict) -> None:
         """Stands in for the task's `print`. Later records could overtake the one that it fails."""
         context = current_context()
-        if value["number"] == 1 and context.attempt == 1:
+        if value["number"] == 1 and context.task_id not in self.failed:
+            self.failed.add(context.task_id)
             raise ConnectionError("try again")
         self.ran[key][context.task_id] = value["number"]
 
