@@ -10,6 +10,7 @@ from agentnode import (
     ApprovalRejectedError,
     Context,
     TaskContext,
+    UnfinishedSideEffectError,
     current_context,
     minutes,
 )
@@ -113,6 +114,15 @@ async def pay_by_tier(ctx: Context, order: str = "order-a", is_express: bool = T
     await ctx.sleep(minutes(5))
     await ctx.once(mail, "ann", receipt, key="receipt")
     return receipt
+
+
+@agent.task()
+async def mail_unless_sent(ctx: Context, address: str = "ann") -> None:
+    try:
+        await ctx.once(mail, address, "welcome", key="welcome")
+    except UnfinishedSideEffectError:
+        if not world.has_mailed(address):
+            await ctx.once(mail, address, "welcome", key="welcome", repeatable=True)
 
 
 @agent.task()

@@ -146,7 +146,7 @@ async def test_a_rollback_keeps_a_step_that_another_branch_finished_before_the_r
 
 
 async def test_equal_calls_with_one_key_share_an_outcome_across_lines():
-    verdict = await run_case("steps.welcome_reliably/approve/crash1/repeat:15")
+    verdict = await run_case("corpus.mail_unless_sent/approve/crash1/repeat:9")
     assert len(verdict.ledger.of_kind("mail")) == 1
     assert len({call.site for call in verdict.ledger.calls if call.outcome}) == 2
     assert not verdict.faults, verdict

@@ -513,7 +513,7 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
 FIRST = {
     "filter": 3, "sync": 5, "own copy": 2, "second vote": 15, "drift": 3, "promises": 2,
     "deduplication": 14, "one member": 1, "learners": 2, "failed syncs": 24, "own batches": 2,
-    "effects": 6, "revocations": 2, "waiting claims": 2, "failures": 6, "nodes": 2,
+    "effects": 6, "revocations": 6, "waiting claims": 7, "failures": 6, "nodes": 2,
     "compensation": 59, "signals": 1,
 }  # fmt: skip
 SEARCHED = 60
