@@ -43,7 +43,7 @@ class Visit(Call):
     caller: Branch
     task: asyncio.Task[Any] | None
     scope: str  # the mark of the enclosing step
-    began_after: Slot | None  # see `StrictRun.describe_cancellation`
+    began_after: Slot | None  # see `FailureRules.describe_cancellation`
     has_value: bool = False
     judge: Judge | None = None
     turn: Turn | None = None  # while it waits at the gate, or for its cancellation

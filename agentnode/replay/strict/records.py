@@ -268,7 +268,7 @@ class Past:
 
     @staticmethod
     def _link_cancellations(records: list[Stored]) -> None:
-        """See `StrictRun.describe_cancellation`."""
+        """See `FailureRules.describe_cancellation`."""
         if not any(one.is_cancellation for one in records):
             return
         observed_at = {"": 0}

@@ -1,216 +1,45 @@
-"""A run under the strict rules."""
+"""A run under the strict rules. The `run_*` modules have its state and its other parts."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
-import json
-import random
 import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
-from functools import cached_property
-from types import FunctionType
 from typing import Any, Final, NoReturn
 
-from agentnode.base.held import HeldTask
-from agentnode.base.outcome import (
-    Done,
-    Failed,
-    HeldBackError,
-    Outcome,
-    Restarted,
-    Unhandled,
-    bounded,
-)
-from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
-from agentnode.base.services import ContextServices
-from agentnode.errors import PermanentError, ReplayError, TaskCancelledError, TaskSuspended
-from agentnode.replay import timeouts
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.functions import inner_function, is_of_application
-from agentnode.replay.history import Aside, History, failure_id
-from agentnode.replay.marks import Hints, Marks, hints_text, scope_in, scope_mark
-from agentnode.replay.outcomes import exact_round_trip, lost_fields
-from agentnode.replay.raised import child_in
-from agentnode.replay.run import PARKED, Expired, Run
-from agentnode.replay.scope import Given, Scope, current_step
+from agentnode.replay.functions import inner_function
+from agentnode.replay.marks import Hints, Marks, hints_text, scope_mark
+from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
-from agentnode.replay.strict import parking
-from agentnode.replay.strict.answers import Answers, Failure
-from agentnode.replay.strict.branches import NumberedBranches
-from agentnode.replay.strict.changes import Watch
-from agentnode.replay.strict.effects import EffectKeys
-from agentnode.replay.strict.gate import Gate, Visit
-from agentnode.replay.strict.identity import Counts, Identities
-from agentnode.replay.strict.judge import Difference, Record, Standing
-from agentnode.replay.strict.nodes import CurrentNode, Nodes
+from agentnode.replay.strict.gate import Visit
+from agentnode.replay.strict.judge import Standing
+from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.parking import Change
 from agentnode.replay.strict.records import (
     ANSWER,
     LATE,
-    Past,
     Remark,
-    Stored,
     id_of,
     is_follow_up,
     name_and_data,
 )
-from agentnode.replay.strict.revoking import Revocations
-from coord.client.journal_types import PARKED_KEY, STRICT_HINT
+from agentnode.replay.strict.run_failures import FailureRules
+from agentnode.replay.strict.run_mistakes import MistakeRules
+from agentnode.replay.strict.run_parking import ParkingRules
+from coord.client.journal_types import STRICT_HINT
 
-STRICT_LEVEL: Final = 11
-_MAX_STALLS: Final = 6  # for one record, after which the run parks
-_UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")
-_VARIES: Final = (
-    "the handler uses {what} outside a step, and also has durable calls or durable output. That"
-    " differs in a replay, which could take another path than the run did. Use it inside a step"
-)
-_CHECKPOINT: Final = "a checkpoint"
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
-_OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
-_FINAL: Final = (
-    "The failure of {call} is final, because the handler made another durable call after it, so a"
-    " retry would only replay it. To try the step again before the handler sees a failure, put it"
-    " in `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
-    " `coord task retry {task} --from STEP`."
-)
 
 
-class StrictRun(Run):
-    """`application` is the package of the handler, whose classes are not those of a library."""
-
-    is_strict = True
-    branches: NumberedBranches
-
-    def __init__(
-        self, held: HeldTask, services: ContextServices, source: str = "", application: str = ""
-    ) -> None:
-        branches = NumberedBranches(held.claim.task_id)
-        super().__init__(held, services, branches, History(is_exact=True), source)
-        self.change: Change | None = None
-        self._identities = Identities(application, self.history, self.reject)
-        self._counts = Counts(self.history)
-        self._answers = Answers()
-        self._visits: dict[Slot, Visit] = {}
-        self._last_observed: dict[str, Slot] = {}  # by scope
-        self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
-        self._cancellations: dict[Slot, dict[str, Any]] = {}
-        self._revocations = Revocations((), source)
-        self._cut_short: set[Slot] = set()  # steps whose inner calls the end of the run has stopped
-        self._stalled: Record | None = None
-        self._has_calls = self._has_result = False
-        self._varies = ""  # why the handler may make no durable call
-        self.gate = Gate(self, Past((), self.history, None, source), self._lock)
-
-    @cached_property
-    def _effect_keys(self) -> EffectKeys:
-        return EffectKeys(self.gate.past.effects)
-
-    @cached_property
-    def _nodes(self) -> Nodes:
-        return Nodes(self.history)
-
-    def _in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
-        self._revocations = Revocations(entries, self.source)
-        return [one for one in entries if not self._revocations.ignores(one)]
-
-    async def _loaded(self, entries: Sequence[JournalEntry]) -> None:
-        claim = self.held.claim
-        if claim.feature_level < STRICT_LEVEL and self.services.hold is None:
-            raise HeldBackError(
-                f"strict=True needs feature level {STRICT_LEVEL}, and the cluster is below it:"
-                " upgrade every node, then run `coord cluster level raise`"
-            )
-        if claim.handover is not None:
-            self.gate.past = Past(entries, self.history, claim.handover, self.source)
-            self._counts = Counts(self.history)
-            self._has_calls = any(self.gate.past.records.values())
-
-    # ---- mistakes that a replay would pay for
-
-    def reject(self, text: str, site: str = "") -> NoReturn:
-        """End the task with a ReplayError, even if the handler catches it."""
-        self.break_with(ReplayError(f"{text} (at {site})" if site else text))
-
-    def doubt(self, subject: str, text: str) -> None:
-        self.reject(text)
-
-    def read_checkpoint(self) -> bytes:
-        self.uses_claim(_CHECKPOINT)
-        return self.held.claim.checkpoint
-
-    def save_checkpoint(self, data: bytes) -> None:
-        self.uses_claim(_CHECKPOINT)
-        self.held.report(checkpoint=data)
-
-    def uses_claim(self, what: str) -> None:
-        if not self.is_in_step() and (self.is_in_handler or what == _CHECKPOINT):
-            remedy = ", or start each round with ctx.restart" * (what == _CHECKPOINT)
-            self._varies = _VARIES.format(what=what) + remedy
-            if self._has_calls or self.output is not None:
-                self.reject(self._varies)
-
-    def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
-        if call.returns is Any and type(value) not in _UNCHANGED and is_of_application(call):
-            return exact_round_trip(call, value)
-        return call.round_trip(value)
-
-    def unusable(self, call: Call, error: PermanentError) -> NoReturn:
-        self.reject(str(error), self._site_of(call))
-
-    def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
-        return lost_fields(outcome, returns)
-
-    def given_to(self, call: Call, slot: Slot) -> Given | None:
-        data = call.data
-        is_plain = type(function := call.function) is FunctionType and not function.__closure__
-        if data is None or (is_plain and not data.is_mutable) or not is_of_application(call):
-            return None
-        is_alone = self.branches.is_sequential and self._visits[slot].judge is None
-        return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
-
-    def _changed(self, call: Call, slot: Slot, what: str) -> Sequence[JournalWrite]:
-        """An effect has happened, so its outcome is recorded together with the mistake."""
-        text = (
-            f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
-            " the new value and apply it in the handler, or keep state that does not belong to the"
-            " run in a global variable, and reach it from a module-level function instead of"
-            " passing or binding it. Do that also for a shared object that another run may change"
-        )
-        if self.branches.has_other_threads:
-            text += ". If another thread has changed it meanwhile, give the call a copy"
-        if call.kind is not Kind.EFFECT:
-            self.reject(text, self._site_of(call))
-        with contextlib.suppress(ReplayError):
-            self.reject(text, self._site_of(call))
-        return [Aside.CHANGES.item(slot, json.dumps([text, self.source]).encode())]
-
-    def recorded_changes(
-        self, call: Call, slot: Slot, entry: JournalEntry
-    ) -> Callable[[], str] | None:
-        found = self.history.asides.get(Aside.CHANGES.key(slot)) if self.history.asides else None
-        if found is None:
-            return None
-        text, source = json.loads(found.outcome)
-        reason = f"{call} changed its data when it ran. --keep continues without that change"
-
-        def problem() -> str:
-            if source == self.source and not self.is_kept(reason):
-                self.reject(text, self._site_of(call))
-            return "" if self.is_kept(reason) else reason
-
-        return problem
-
-    def _site_of(self, call: Call) -> str:
-        return next((one.origin.site for one in [*self._visits.values()] if one.call is call), "")
-
-    # ---- calls
+class StrictRun(MistakeRules, FailureRules, ParkingRules):
+    """Identifies each call, matches it with its record, and admits it."""
 
     def _origin(self, scope: Scope | None, function: object) -> Origin:
         frame = sys._getframe(2)
@@ -466,237 +295,6 @@ class StrictRun(Run):
                 if judge is not None and record is not None:
                     self.differs(judge.difference(record))
                     raise self.suspension()
-
-    # ---- failures and cancellations
-
-    def raising(self, slot: Slot, error: BaseException) -> None:
-        super().raising(slot, error)
-        if (visit := self._visits.get(slot)) is not None:
-            with self._lock:
-                self._failure_of(visit).error = error
-            if visit.call.kind is Kind.EFFECT:
-                self._effect_keys.ended(visit.call, error)
-
-    def _failure_of(self, visit: Visit) -> Failure:
-        inside = "" if visit.call.kind is Kind.WAIT else visit.origin.inside
-        failure = Failure(visit.slot, inside, visit.caller, visit.task, self.branches.events + 1)
-        failure = self._answers.add(failure, visit.call.identity)
-        if visit.slot.failure and visit.slot.failure.position < self._revocations.final_before:
-            self._answers.settle(failure)
-        return failure
-
-    def causes_of(self, slot: Slot, error: BaseException | None) -> list[str]:
-        """The failures inside a step are repeated with it, unless it has answered them."""
-        with self._lock:
-            inner = self._repeatable(self._answers.leave(slot.scope))
-        return [failure_id(key) for key in inner]
-
-    def _repeatable(self, slots: Sequence[Slot]) -> list[str]:
-        """Return the keys of these failures, unless an unreached record may answer them."""
-        keys = []
-        for slot in slots:
-            judge = self.gate.judge_of(scope_in(slot.address.hints))
-            if slot.failure and not (judge and any(one.is_answer for one in judge.unreached())):
-                keys.append(slot.failure.entry.stored_key)
-        return keys
-
-    async def admit_cancellation(
-        self, visit: Visit, origin: Origin, expired: Expired, slot: Slot
-    ) -> None:
-        """A cancellation is an outcome too. A timeout that fires while earlier outcomes remain
-        shows that this replay is slower than the run was."""
-        last = self._last_observed.get(visit.scope)
-        after, began_after = "" if last is None else last.scope, visit.began_after is last
-        self._cancellations[visit.slot] = {"after": after, "began_after": began_after}
-        self.branches.events += 1
-        self._failure_of(visit).event = self.branches.events
-        if (judge := visit.judge) is None or not judge.is_behind:
-            return
-        head = judge.next or judge.awaited()
-        if head is not None and not head.is_cancellation and await expired():
-            self.stalls(head)
-        self.gate.cancel(visit)
-        while self.is_recording and not self.gate.is_open_for(visit):
-            with contextlib.suppress(asyncio.CancelledError):
-                await self.gate.hold(visit)
-                break
-        if self.is_suspended:
-            raise self.suspension()
-
-    def describe_cancellation(
-        self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
-    ) -> dict[str, Any]:
-        """`after` is the last call that the handler had observed, and `began_after` says whether
-        the cancelled call began after that. Timeouts are numbered from the outermost, because their
-        names depend on the version of Python."""
-        order = timeouts.outermost_first({*timers, *expired})
-        return {
-            **self._cancellations.pop(slot),
-            "expired": sorted({order.index(one) for one in expired}),
-            "caused_by": self.causes_of(slot, None),
-        }
-
-    def _fire_timeouts(self, visit: Visit) -> None:
-        if visit.turn is None or visit.slot.failure is None:
-            return  # the handler has already cancelled it
-        timers = timeouts.enclosing(visit.caller)
-        order = timeouts.outermost_first(timers)
-        for at in json.loads(visit.slot.failure.entry.outcome)["expired"]:
-            if at < len(order) and not timers[order[at]].expired():
-                timers[order[at]].reschedule(asyncio.get_running_loop().time())
-
-    async def _outlast_steps(self) -> None:
-        """`gather` leaves its other steps running when one fails. Wait until their outcomes are
-        recorded, or the next attempt would run them again, possibly at the same time."""
-        waited_s = 0.0
-        while self._visits and self.held.cancel_reason is None and waited_s < _OUTLAST_S:
-            await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
-            waited_s += pause_s
-        for visit in [*self._visits.values()]:
-            self._cut_short.add(visit.slot)
-            if visit.task is not None:
-                visit.task.cancel()
-
-    async def _after_failure(self, outcome: Outcome) -> Outcome:
-        await self._outlast_steps()
-        if not self._answers or self._escaped is None:
-            return outcome
-        if self.held.cancel_reason is not None:  # as after a crash, every failure replays
-            return outcome
-        await self.journal.drained()  # the handler may have cancelled a call without awaiting it
-        if keys := self._repeatable(list(self._answers.unanswered)):
-            answered = (one.failure for one in self.history.failures.values())
-            children = (child_in(one.entry.stored_key) for one in answered if one is not None)
-            self.raised.acted_on = set(filter(None, children)).difference(map(child_in, keys))
-            return await self._retry_with(keys, outcome)
-        final = next(self._answers.final_causes(self._escaped), None)
-        if final is None or final.slot.failure is None or not isinstance(outcome, Failed):
-            return outcome
-        return replace(outcome, error=self._final(outcome.error, final.slot), retryable=False)
-
-    def _final(self, error: str, slot: Slot) -> str:
-        assert slot.failure is not None
-        name, _ = name_and_data(slot.address)
-        call, task_id = f"{slot.address.kind} {name!r}", self.held.claim.task_id
-        text = _FINAL.format(call=call, task=task_id)
-        return f"{bounded(error, 7_000)}\n{text}"
-
-    # ---- parking
-
-    @property
-    def parks_on_change(self) -> bool:
-        return any(self.gate.past.records.values())
-
-    @property
-    def is_parked(self) -> bool:
-        return self.change is not None or self._stalled is not None
-
-    def is_kept(self, reason: str) -> bool:
-        return reason in self.gate.past.kept_reasons
-
-    def was_parked(self, reason: str) -> bool:
-        return (self.gate.past.parked or {}).get("reason") == reason
-
-    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
-        records = (one for scope in self.gate.past.records.values() for one in scope)
-        first = next((one for one in records if entry and one.number == entry.number), None)
-        self.change = self.change or Change(reason, first)
-
-    def differs(self, difference: Difference) -> None:
-        """Park the run."""
-        self._halt(parking.change_of(difference, is_retry=bool(self._repeating)))
-
-    def stalls(self, record: Record) -> None:
-        """Unwind the handler, so that it is replayed later. That frees what its branches hold."""
-        assert isinstance(record, Stored)
-        if self.gate.past.stalls[record.id] < _MAX_STALLS:
-            self._stalled = self._stalled or record
-            self._halt(None)
-            return
-        reason = (
-            f"{_MAX_STALLS + 1} replays have not reached {record}, because a branch kept awaiting"
-            " something other than a durable call, or a timeout fired first. If the code has"
-            " changed, or allows less concurrency, roll back. Otherwise move that wait into a step."
-            " --keep lets the handler observe the recorded outcomes in another order"
-        )
-        self._halt(Change(reason, record, is_about_order=True))
-
-    def _halt(self, change: Change | None) -> None:
-        if not self.is_suspended:
-            self.change, self._suspended_for = self.change or change, PARKED
-            self.services.loop.call_soon_threadsafe(self._unwind_soon)
-
-    def _stop(self, error: Callable[[], BaseException]) -> None:
-        super()._stop(error)
-        self.gate.close(None if self._has_result and not self.is_parked else error)
-
-    async def _before_closing(self, outcome: Outcome) -> None:
-        if not self.is_recording:
-            return
-        if isinstance(outcome, Done | Restarted):
-            self._unwind = lambda: None
-            with contextlib.suppress(TaskSuspended, TaskCancelledError, PermanentError):
-                await self.gate.finish()
-                self._has_result = True
-        elif isinstance(outcome, Failed):
-            self._check_failure(outcome)
-
-    def _check_failure(self, outcome: Failed) -> None:
-        """An exception that is not recorded may pass. But the task must not die on a path that the
-        run did not take."""
-        claim, judge = self.held.claim, self.gate.judge_of("")
-        unreached = [] if judge is None else list(judge.unreached())
-        is_last = claim.attempt - claim.lost_leases >= claim.max_attempts or not outcome.retryable
-        if self._escaped is not None and not self._answers.unanswered:
-            is_last |= any(self._answers.final_causes(self._escaped))
-        is_recorded = self._escaped is not None and bool(self.raised.keys_in(self._escaped))
-        for record in unreached:
-            if (record.is_answer and is_recorded) or is_last:
-                assert isinstance(record, Stored)
-                raised = outcome.error.partition("\n")[0][:300]
-                reason = f"the handler raises {raised}, but the run had continued to {record}"
-                self.change = Change(f"{reason}. Roll back, or fix the code", record)
-                return
-
-    def note_of(self) -> dict[str, Any] | None:
-        return self.change and parking.note_of(self.change, self.gate.past, self.source)
-
-    def _revocation(self) -> list[object] | None:
-        """A replayed failure would hide a difference inside its step, and cannot take back the
-        retry of a failed child."""
-        past = self.gate.past
-        if self.change is None or self.gate.has_continued or self.services.hold is not None:
-            return None
-        has_children = any(is_follow_up(one.address.identity) for one in past.repeats)
-        is_at_top = self.change.first in past.records.get("", ())
-        may_begin = bool(self._repeating) and is_at_top and not has_children
-        return self._revocations.in_place_of_parking(past, may_begin=may_begin)
-
-    async def _parking(self, outcome: Outcome) -> Unhandled | None:
-        if (trial := self._revocation()) is not None:
-            await self._write(self.gate.remark(Remark.REVOKED, trial))
-            return Unhandled("the retry does not reach the run's records", delay_ms=1)
-        if (note := self.note_of()) is not None:
-            key = f"{PARKED_KEY}{self.held.claim.fencing_token}"
-            if note != self.gate.past.parked:
-                await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
-            return Unhandled(bounded(note["reason"]), changed=True)
-        if (record := self._stalled) is None:
-            return None
-        await self._write(self.gate.remark(Remark.STALLED, record.id))
-        # Replays that hold each other's permits must not return together.
-        delay_ms = random.randint(1_000, 5_000) * (1 + self.gate.past.stalls[record.id])
-        reason = f"the replay has waited too long for a branch to reach {record}, and will restart"
-        return Unhandled(reason, delay_ms=delay_ms)
-
-    async def _write(self, item: JournalWrite) -> None:
-        with contextlib.suppress(Exception):  # the run stops even if its journal is full
-            await self.journal.write_in_order(item)
-
-    def _free(self) -> None:
-        super()._free()
-        self._answers.clear()
-        self._repeating.clear()
 
 
 @functools.lru_cache(1_024)

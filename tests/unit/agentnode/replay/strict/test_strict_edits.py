@@ -413,7 +413,7 @@ def test_strict_conflicts_with_rerun():
 
 
 async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monkeypatch):
-    monkeypatch.setattr("agentnode.replay.strict.run._MAX_STALLS", 1)
+    monkeypatch.setattr("agentnode.replay.strict.run_parking._MAX_STALLS", 1)
 
     async def with_heartbeat(ctx, prompt):
         async def beat():
@@ -448,7 +448,7 @@ async def test_a_changed_run_parks_instead_of_dying_before_its_records(app):
 
 
 async def test_less_concurrency_parks_until_an_operator_allows_another_order(app, monkeypatch):
-    monkeypatch.setattr("agentnode.replay.strict.run._MAX_STALLS", 1)
+    monkeypatch.setattr("agentnode.replay.strict.run_parking._MAX_STALLS", 1)
 
     async def crawl(ctx, concurrency):
         permits = asyncio.Semaphore(concurrency)

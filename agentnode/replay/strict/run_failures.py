@@ -1,0 +1,152 @@
+"""The part of a strict run that records failures and cancellations, and prepares the retry."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from agentnode.base.outcome import (
+    Failed,
+    Outcome,
+    bounded,
+)
+from agentnode.replay import timeouts
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Kind
+from agentnode.replay.history import failure_id
+from agentnode.replay.marks import scope_in
+from agentnode.replay.raised import child_in
+from agentnode.replay.run import Expired
+from agentnode.replay.slots import Slot
+from agentnode.replay.strict.answers import Failure
+from agentnode.replay.strict.gate import Visit
+from agentnode.replay.strict.records import (
+    name_and_data,
+)
+from agentnode.replay.strict.run_state import RunState
+
+_OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
+_FINAL: Final = (
+    "The failure of {call} is final, because the handler made another durable call after it, so a"
+    " retry would only replay it. To try the step again before the handler sees a failure, put it"
+    " in `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
+    " `coord task retry {task} --from STEP`."
+)
+
+
+class FailureRules(RunState):
+    def raising(self, slot: Slot, error: BaseException) -> None:
+        super().raising(slot, error)
+        if (visit := self._visits.get(slot)) is not None:
+            with self._lock:
+                self._failure_of(visit).error = error
+            if visit.call.kind is Kind.EFFECT:
+                self._effect_keys.ended(visit.call, error)
+
+    def _failure_of(self, visit: Visit) -> Failure:
+        inside = "" if visit.call.kind is Kind.WAIT else visit.origin.inside
+        failure = Failure(visit.slot, inside, visit.caller, visit.task, self.branches.events + 1)
+        failure = self._answers.add(failure, visit.call.identity)
+        if visit.slot.failure and visit.slot.failure.position < self._revocations.final_before:
+            self._answers.settle(failure)
+        return failure
+
+    def causes_of(self, slot: Slot, error: BaseException | None) -> list[str]:
+        """The failures inside a step are repeated with it, unless it has answered them."""
+        with self._lock:
+            inner = self._repeatable(self._answers.leave(slot.scope))
+        return [failure_id(key) for key in inner]
+
+    def _repeatable(self, slots: Sequence[Slot]) -> list[str]:
+        """Return the keys of these failures, unless an unreached record may answer them."""
+        keys = []
+        for slot in slots:
+            judge = self.gate.judge_of(scope_in(slot.address.hints))
+            if slot.failure and not (judge and any(one.is_answer for one in judge.unreached())):
+                keys.append(slot.failure.entry.stored_key)
+        return keys
+
+    async def admit_cancellation(
+        self, visit: Visit, origin: Origin, expired: Expired, slot: Slot
+    ) -> None:
+        """A cancellation is an outcome too. A timeout that fires while earlier outcomes remain
+        shows that this replay is slower than the run was."""
+        last = self._last_observed.get(visit.scope)
+        after, began_after = "" if last is None else last.scope, visit.began_after is last
+        self._cancellations[visit.slot] = {"after": after, "began_after": began_after}
+        self.branches.events += 1
+        self._failure_of(visit).event = self.branches.events
+        if (judge := visit.judge) is None or not judge.is_behind:
+            return
+        head = judge.next or judge.awaited()
+        if head is not None and not head.is_cancellation and await expired():
+            self.stalls(head)
+        self.gate.cancel(visit)
+        while self.is_recording and not self.gate.is_open_for(visit):
+            with contextlib.suppress(asyncio.CancelledError):
+                await self.gate.hold(visit)
+                break
+        if self.is_suspended:
+            raise self.suspension()
+
+    def describe_cancellation(
+        self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
+    ) -> dict[str, Any]:
+        """`after` is the last call that the handler had observed, and `began_after` says whether
+        the cancelled call began after that. Timeouts are numbered from the outermost, because their
+        names depend on the version of Python."""
+        order = timeouts.outermost_first({*timers, *expired})
+        return {
+            **self._cancellations.pop(slot),
+            "expired": sorted({order.index(one) for one in expired}),
+            "caused_by": self.causes_of(slot, None),
+        }
+
+    def _fire_timeouts(self, visit: Visit) -> None:
+        if visit.turn is None or visit.slot.failure is None:
+            return  # the handler has already cancelled it
+        timers = timeouts.enclosing(visit.caller)
+        order = timeouts.outermost_first(timers)
+        for at in json.loads(visit.slot.failure.entry.outcome)["expired"]:
+            if at < len(order) and not timers[order[at]].expired():
+                timers[order[at]].reschedule(asyncio.get_running_loop().time())
+
+    async def _outlast_steps(self) -> None:
+        """`gather` leaves its other steps running when one fails. Wait until their outcomes are
+        recorded, or the next attempt would run them again, possibly at the same time."""
+        waited_s = 0.0
+        while self._visits and self.held.cancel_reason is None and waited_s < _OUTLAST_S:
+            await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
+            waited_s += pause_s
+        for visit in [*self._visits.values()]:
+            self._cut_short.add(visit.slot)
+            if visit.task is not None:
+                visit.task.cancel()
+
+    async def _after_failure(self, outcome: Outcome) -> Outcome:
+        await self._outlast_steps()
+        if not self._answers or self._escaped is None:
+            return outcome
+        if self.held.cancel_reason is not None:  # as after a crash, every failure replays
+            return outcome
+        await self.journal.drained()  # the handler may have cancelled a call without awaiting it
+        if keys := self._repeatable(list(self._answers.unanswered)):
+            answered = (one.failure for one in self.history.failures.values())
+            children = (child_in(one.entry.stored_key) for one in answered if one is not None)
+            self.raised.acted_on = set(filter(None, children)).difference(map(child_in, keys))
+            return await self._retry_with(keys, outcome)
+        final = next(self._answers.final_causes(self._escaped), None)
+        if final is None or final.slot.failure is None or not isinstance(outcome, Failed):
+            return outcome
+        return replace(outcome, error=self._final(outcome.error, final.slot), retryable=False)
+
+    def _final(self, error: str, slot: Slot) -> str:
+        assert slot.failure is not None
+        name, _ = name_and_data(slot.address)
+        call, task_id = f"{slot.address.kind} {name!r}", self.held.claim.task_id
+        text = _FINAL.format(call=call, task=task_id)
+        return f"{bounded(error, 7_000)}\n{text}"

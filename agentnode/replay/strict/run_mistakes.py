@@ -1,0 +1,101 @@
+"""The part of a strict run that rejects, on the first execution, what a replay would get wrong."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Sequence
+from types import FunctionType
+from typing import Any, Final, NoReturn
+
+from agentnode.base.ports import JournalEntry, JournalWrite
+from agentnode.errors import PermanentError, ReplayError
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.functions import is_of_application
+from agentnode.replay.history import Aside
+from agentnode.replay.outcomes import exact_round_trip, lost_fields
+from agentnode.replay.scope import Given
+from agentnode.replay.slots import Slot
+from agentnode.replay.strict.changes import Watch
+from agentnode.replay.strict.run_state import RunState
+
+_UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
+_VARIES: Final = (
+    "the handler uses {what} outside a step, and also has durable calls or durable output. That"
+    " differs in a replay, which could take another path than the run did. Use it inside a step"
+)
+_CHECKPOINT: Final = "a checkpoint"
+
+
+class MistakeRules(RunState):
+    def doubt(self, subject: str, text: str) -> None:
+        self.reject(text)
+
+    def read_checkpoint(self) -> bytes:
+        self.uses_claim(_CHECKPOINT)
+        return self.held.claim.checkpoint
+
+    def save_checkpoint(self, data: bytes) -> None:
+        self.uses_claim(_CHECKPOINT)
+        self.held.report(checkpoint=data)
+
+    def uses_claim(self, what: str) -> None:
+        if not self.is_in_step() and (self.is_in_handler or what == _CHECKPOINT):
+            remedy = ", or start each round with ctx.restart" * (what == _CHECKPOINT)
+            self._varies = _VARIES.format(what=what) + remedy
+            if self._has_calls or self.output is not None:
+                self.reject(self._varies)
+
+    def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
+        if call.returns is Any and type(value) not in _UNCHANGED and is_of_application(call):
+            return exact_round_trip(call, value)
+        return call.round_trip(value)
+
+    def unusable(self, call: Call, error: PermanentError) -> NoReturn:
+        self.reject(str(error), self._site_of(call))
+
+    def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
+        return lost_fields(outcome, returns)
+
+    def given_to(self, call: Call, slot: Slot) -> Given | None:
+        data = call.data
+        is_plain = type(function := call.function) is FunctionType and not function.__closure__
+        if data is None or (is_plain and not data.is_mutable) or not is_of_application(call):
+            return None
+        is_alone = self.branches.is_sequential and self._visits[slot].judge is None
+        return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
+
+    def _changed(self, call: Call, slot: Slot, what: str) -> Sequence[JournalWrite]:
+        """An effect has happened, so its outcome is recorded together with the mistake."""
+        text = (
+            f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
+            " the new value and apply it in the handler, or keep state that does not belong to the"
+            " run in a global variable, and reach it from a module-level function instead of"
+            " passing or binding it. Do that also for a shared object that another run may change"
+        )
+        if self.branches.has_other_threads:
+            text += ". If another thread has changed it meanwhile, give the call a copy"
+        if call.kind is not Kind.EFFECT:
+            self.reject(text, self._site_of(call))
+        with contextlib.suppress(ReplayError):
+            self.reject(text, self._site_of(call))
+        return [Aside.CHANGES.item(slot, json.dumps([text, self.source]).encode())]
+
+    def recorded_changes(
+        self, call: Call, slot: Slot, entry: JournalEntry
+    ) -> Callable[[], str] | None:
+        found = self.history.asides.get(Aside.CHANGES.key(slot)) if self.history.asides else None
+        if found is None:
+            return None
+        text, source = json.loads(found.outcome)
+        reason = f"{call} changed its data when it ran. --keep continues without that change"
+
+        def problem() -> str:
+            if source == self.source and not self.is_kept(reason):
+                self.reject(text, self._site_of(call))
+            return "" if self.is_kept(reason) else reason
+
+        return problem
+
+    def _site_of(self, call: Call) -> str:
+        return next((one.origin.site for one in [*self._visits.values()] if one.call is call), "")

@@ -1,0 +1,143 @@
+"""The part of a strict run that stops a replay which does not reach its records."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+from collections.abc import Callable
+from typing import Any, Final
+
+from agentnode.base.outcome import (
+    Done,
+    Failed,
+    Outcome,
+    Restarted,
+    Unhandled,
+    bounded,
+)
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
+from agentnode.replay.run import PARKED
+from agentnode.replay.strict import parking
+from agentnode.replay.strict.judge import Difference, Record
+from agentnode.replay.strict.parking import Change
+from agentnode.replay.strict.records import (
+    Remark,
+    Stored,
+    is_follow_up,
+)
+from agentnode.replay.strict.run_state import RunState
+from coord.client.journal_types import PARKED_KEY
+
+_MAX_STALLS: Final = 6  # for one record, after which the run parks
+
+
+class ParkingRules(RunState):
+    @property
+    def parks_on_change(self) -> bool:
+        return any(self.gate.past.records.values())
+
+    @property
+    def is_parked(self) -> bool:
+        return self.change is not None or self._stalled is not None
+
+    def is_kept(self, reason: str) -> bool:
+        return reason in self.gate.past.kept_reasons
+
+    def was_parked(self, reason: str) -> bool:
+        return (self.gate.past.parked or {}).get("reason") == reason
+
+    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
+        records = (one for scope in self.gate.past.records.values() for one in scope)
+        first = next((one for one in records if entry and one.number == entry.number), None)
+        self.change = self.change or Change(reason, first)
+
+    def differs(self, difference: Difference) -> None:
+        self._halt(parking.change_of(difference, is_retry=bool(self._repeating)))
+
+    def stalls(self, record: Record) -> None:
+        assert isinstance(record, Stored)
+        if self.gate.past.stalls[record.id] < _MAX_STALLS:
+            self._stalled = self._stalled or record
+            self._halt(None)
+            return
+        reason = (
+            f"{_MAX_STALLS + 1} replays have not reached {record}, because a branch kept awaiting"
+            " something other than a durable call, or a timeout fired first. If the code has"
+            " changed, or allows less concurrency, roll back. Otherwise move that wait into a step."
+            " --keep lets the handler observe the recorded outcomes in another order"
+        )
+        self._halt(Change(reason, record, is_about_order=True))
+
+    def _halt(self, change: Change | None) -> None:
+        if not self.is_suspended:
+            self.change, self._suspended_for = self.change or change, PARKED
+            self.services.loop.call_soon_threadsafe(self._unwind_soon)
+
+    def _stop(self, error: Callable[[], BaseException]) -> None:
+        super()._stop(error)
+        self.gate.close(None if self._has_result and not self.is_parked else error)
+
+    async def _before_closing(self, outcome: Outcome) -> None:
+        if not self.is_recording:
+            return
+        if isinstance(outcome, Done | Restarted):
+            self._unwind = lambda: None
+            with contextlib.suppress(TaskSuspended, TaskCancelledError, PermanentError):
+                await self.gate.finish()
+                self._has_result = True
+        elif isinstance(outcome, Failed):
+            self._check_failure(outcome)
+
+    def _check_failure(self, outcome: Failed) -> None:
+        """An exception that is not recorded may pass. But the task must not die on a path that the
+        run did not take."""
+        claim, judge = self.held.claim, self.gate.judge_of("")
+        unreached = [] if judge is None else list(judge.unreached())
+        is_last = claim.attempt - claim.lost_leases >= claim.max_attempts or not outcome.retryable
+        if self._escaped is not None and not self._answers.unanswered:
+            is_last |= any(self._answers.final_causes(self._escaped))
+        is_recorded = self._escaped is not None and bool(self.raised.keys_in(self._escaped))
+        for record in unreached:
+            if (record.is_answer and is_recorded) or is_last:
+                assert isinstance(record, Stored)
+                raised = outcome.error.partition("\n")[0][:300]
+                reason = f"the handler raises {raised}, but the run had continued to {record}"
+                self.change = Change(f"{reason}. Roll back, or fix the code", record)
+                return
+
+    def note_of(self) -> dict[str, Any] | None:
+        return self.change and parking.note_of(self.change, self.gate.past, self.source)
+
+    def _revocation(self) -> list[object] | None:
+        """A replayed failure would hide a difference inside its step, and cannot take back the
+        retry of a failed child."""
+        past = self.gate.past
+        if self.change is None or self.gate.has_continued or self.services.hold is not None:
+            return None
+        has_children = any(is_follow_up(one.address.identity) for one in past.repeats)
+        is_at_top = self.change.first in past.records.get("", ())
+        may_begin = bool(self._repeating) and is_at_top and not has_children
+        return self._revocations.in_place_of_parking(past, may_begin=may_begin)
+
+    async def _parking(self, outcome: Outcome) -> Unhandled | None:
+        if (trial := self._revocation()) is not None:
+            await self._write(self.gate.remark(Remark.REVOKED, trial))
+            return Unhandled("the retry does not reach the run's records", delay_ms=1)
+        if (note := self.note_of()) is not None:
+            key = f"{PARKED_KEY}{self.held.claim.fencing_token}"
+            if note != self.gate.past.parked:
+                await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
+            return Unhandled(bounded(note["reason"]), changed=True)
+        if (record := self._stalled) is None:
+            return None
+        await self._write(self.gate.remark(Remark.STALLED, record.id))
+        # Replays that hold each other's permits must not return together.
+        delay_ms = random.randint(1_000, 5_000) * (1 + self.gate.past.stalls[record.id])
+        reason = f"the replay has waited too long for a branch to reach {record}, and will restart"
+        return Unhandled(reason, delay_ms=delay_ms)
+
+    async def _write(self, item: JournalWrite) -> None:
+        with contextlib.suppress(Exception):  # the run stops even if its journal is full
+            await self.journal.write_in_order(item)
