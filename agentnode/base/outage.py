@@ -1,8 +1,11 @@
-"""Log lines about something that fails again and again. There is one when it begins, some at
-growing intervals while it goes on, and one when it is over."""
+"""Outages of other services: the errors that stand for one, the backoff, and the log lines.
+
+An integration marks the error of a request that provably did nothing, such as a refused connection
+or an HTTP 503. The error keeps its class, so the application's `except` clauses still match it."""
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Callable
 from typing import Any, Final
@@ -12,9 +15,45 @@ from coord.common.durations import backoff
 FIRST_REMINDER_S: Final = 10.0
 LONGEST_S: Final = 600.0
 
+PATIENCE_MS: Final = 600_000
+"""How long a strict run retries a request during an outage."""
+
+_PAUSE_MS: Final = (1_000, 30_000)  # the first and the longest
+_JITTER: Final = 0.2
+_MARK: Final = "_coord_outage_delay_ms"
+_MAX_DEPTH: Final = 16  # causes may form a cycle
+
+
+def mark_outage(error: BaseException, retry_after_ms: int | None = None) -> None:
+    """Declare that a request did nothing, because its service is unavailable."""
+    vars(error)[_MARK] = retry_after_ms or 0
+
+
+def outage_delay_ms(error: BaseException | None, depth: int = 0) -> int | None:
+    """Return the delay that the service asks for, or 0, if an error or its cause is marked. A group
+    counts if all its members do. Return None for any other error."""
+    if error is None or depth > _MAX_DEPTH:
+        return None
+    if type(delay_ms := vars(error).get(_MARK)) is int:
+        return delay_ms
+    if isinstance(error, BaseExceptionGroup):
+        delays = [outage_delay_ms(one, depth + 1) for one in error.exceptions]
+        return None if None in delays else max(one or 0 for one in delays)
+    return outage_delay_ms(error.__cause__, depth + 1)
+
+
+def outage_pause_ms(elapsed_ms: float, delay_ms: int) -> float | None:
+    """Return the pause before the next try, or None if that would come too late. It equals the
+    outage's duration so far, so it doubles."""
+    if elapsed_ms + delay_ms >= PATIENCE_MS:
+        return None
+    first_ms, longest_ms = _PAUSE_MS
+    return max(first_ms, min(elapsed_ms, longest_ms), delay_ms) * (1 + random.random() * _JITTER)
+
 
 class Outage:
-    """One thing that can fail. `began`, `goes_on` and `over` are the events for the log."""
+    """Logs something that fails repeatedly: the event `began` once, `goes_on` at growing intervals,
+    and `over` when it works again."""
 
     def __init__(
         self,

@@ -31,10 +31,11 @@ from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.order import Turn
 from agentnode.replay.outcomes import MISMATCH
-from agentnode.replay.retries import Policy, Tries
+from agentnode.replay.retries import Policy
 from agentnode.replay.run import Run, Send, Visit
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.replay.tries import Tries
 from agentnode.replay.unreadable import keep_fields, read_recorded
 from agentnode.replay.waits import Pending
 from coord.client.shielding import shielded
@@ -55,7 +56,6 @@ class DurableCall:
         self._given: Given | None = None  # likewise, if it gets anything that it can change
         self._request: object = None  # see `Run.begin`
         self._visit: Visit | None = None
-        self._scope_of_try: Scope | None = None
         self._policy: Policy | None = None
         self._turn = Turn()
         self._is_replayed = False
@@ -316,9 +316,10 @@ class DurableCall:
     def _decode(self, entry: JournalEntry) -> Any:
         return self._run.decode(self._call, entry.outcome)
 
-    async def _invoke(self) -> Any:
+    async def _invoke(self, tries: Tries | None = None) -> Any:
         with Scope(self._run, self._call, self._slot, given := self._given) as scope:
-            self._scope_of_try = scope
+            if tries is not None:
+                scope.tries, tries.scope = tries, scope
             expose = self._run.services.expose
             call = self._call if expose is None else expose(self._call)
             value = asyncio.to_thread(call.invoke) if call.in_thread else call.invoke()
@@ -329,19 +330,41 @@ class DurableCall:
         self._run.returned(self._slot)
         return value
 
-    async def _try(self, policy: Policy) -> Any:
-        tries = Tries(self._run, self._slot, policy)
-        while True:
-            await tries.pause(self._has_timeout)
-            self._scope_of_try = None
-            if self._run.is_strict:  # other branches may have changed its data meanwhile
-                self._given = self._run.given_to(self._call, self._slot)
-            try:
-                return await self._invoke()
-            except Exception as error:
-                if self._was_cancelled or not tries.allow(error, self._scope_of_try, self._given):
+    async def _try(self) -> Any:
+        tries = Tries(self._run, self._slot, self._policy)
+        try:
+            if tries.count:
+                await self._back_off(tries, records=False)
+            while True:
+                try:
+                    value = await self._invoke(tries)
+                    if not tries.is_postponed:
+                        return value
+                except (asyncio.CancelledError, GeneratorExit, TaskSuspended):
                     raise
-            await tries.record()
+                except BaseException as error:
+                    if not tries.is_postponed and (self._was_cancelled or not tries.allow(error)):
+                        raise
+                tries.end()
+                if not self._was_cancelled:
+                    await self._back_off(tries, records=True)
+                elif self._call.perform is None:
+                    raise asyncio.CancelledError  # a postponement has taken its place
+        finally:
+            tries.scope = None  # it refers back to the tries
+
+    async def _back_off(self, tries: Tries, *, records: bool) -> None:
+        """An atomic step that is cancelled here still looks for the outcome of an earlier try."""
+        run = self._run
+        try:
+            if records:
+                await tries.record()
+            await tries.pause(self._has_timeout)
+        except asyncio.CancelledError:
+            if self._call.perform is None or not (run.is_recording and self._was_cancelled):
+                raise
+        if run.is_strict:  # other branches may have changed its data meanwhile
+            self._given = run.given_to(self._call, self._slot)
 
     async def _run_step(self) -> Any:
         run, slot, inputs = self._run, self._slot, self._run.journal.inputs
@@ -350,7 +373,7 @@ class DurableCall:
         value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
             if value is MISMATCH:
-                value = await (self._invoke() if self._policy is None else self._try(self._policy))
+                value = await self._try()
         except BaseException as error:
             await self._failed(error)
             raise

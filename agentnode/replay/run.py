@@ -143,6 +143,11 @@ class Run(ABC):
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits
 
+    @cached_property
+    def has_tries(self) -> bool:
+        """False if no earlier run has recorded a failed try of any step."""
+        return any(": try " in key for key in self.history.asides)
+
     # ---- beginning and end
 
     async def load(self, *, durable_output: bool = False) -> None:

@@ -52,12 +52,15 @@ class Scope:
         "has_emitted",
         "has_nested",
         "has_read_key",
+        "is_paid",
         "outer",
         "owner",
+        "requests",
         "running",
         "slot",
         "timed_from_s",
         "timeline",
+        "tries",
     )
 
     def __init__(self, owner: _Run, call: Call, slot: Slot, given: Given | None = None) -> None:
@@ -70,12 +73,15 @@ class Scope:
         self.has_emitted = False
         self.has_nested = False  # it has made a durable call of its own
         self.has_read_key = False
+        self.is_paid = False  # see `note_payment`
+        self.requests = 0  # to models, except those that were rejected
+        self.tries: Any = None  # of a step: see `agentnode.replay.tries`
         self.running = False
         self.timed_from_s = clock.now_s()  # its start, or the end of its last model call
 
     def note_payment(self) -> None:
         """Note that this step, and those around it, have recorded a model call or a charge."""
-        self.slot.is_paid = True
+        self.is_paid = self.slot.is_paid = True
         if self.outer is not None:
             self.outer.note_payment()
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
-from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
 from agentnode.replay.asides import keep_unread, unread_value
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, name_of
@@ -18,10 +18,11 @@ from agentnode.replay.effects import Announced
 from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.outcomes import MISMATCH
-from agentnode.replay.retries import Policy, Tries
+from agentnode.replay.retries import Policy
 from agentnode.replay.run import Run, Send, Visit
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Slot
+from agentnode.replay.tries import Tries
 from agentnode.replay.unreadable import keep_fields, park_or_raise
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
@@ -39,7 +40,6 @@ class BlockingCall:
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
         self._given: Given | None = None  # likewise, if it gets anything that it can change
-        self._scope_of_try: Scope | None = None
 
     def step(self, policy: Policy | None = None) -> Any:
         """Return the outcome of a step, which is tried as often as the policy allows."""
@@ -133,26 +133,34 @@ class BlockingCall:
     def _changes(self) -> Sequence[JournalWrite]:
         return self._given.changes(self._slot) if self._given else ()
 
-    def _invoke(self) -> Any:
+    def _invoke(self, tries: Tries | None = None) -> Any:
         with Scope(self._run, self._call, self._slot, self._given) as scope:
-            self._scope_of_try = scope
+            if tries is not None:
+                scope.tries, tries.scope = tries, scope
             expose = self._run.services.expose
             value = (self._call if expose is None else expose(self._call)).invoke()
         self._run.returned(self._slot)
         return value
 
-    def _try(self, policy: Policy) -> Any:
+    def _try(self, policy: Policy | None) -> Any:
         tries = Tries(self._run, self._slot, policy)
-        while True:
-            if tries.count:
-                self._on_loop(tries.pause(lambda: False))
-            self._scope_of_try = None
-            try:
-                return self._invoke()
-            except Exception as error:
-                if not tries.allow(error, self._scope_of_try, self._given):
+        try:
+            while True:
+                if tries.count:
+                    self._on_loop(tries.pause(lambda: False))
+                try:
+                    value = self._invoke(tries)
+                    if not tries.is_postponed:
+                        return value
+                except TaskSuspended:
                     raise
-            self._on_loop(tries.record())
+                except BaseException as error:
+                    if not (tries.is_postponed or tries.allow(error)):
+                        raise
+                tries.end()
+                self._on_loop(tries.record())
+        finally:
+            tries.scope = None  # it refers back to the tries
 
     def _refuse_coroutine(self, value: Any) -> Any:
         """Return a function's result, unless it is async and so has not run."""
@@ -171,7 +179,7 @@ class BlockingCall:
         value = unread_value(self._run, self._call, self._slot)
         try:
             if value is MISMATCH:
-                value = self._invoke() if policy is None else self._try(policy)
+                value = self._try(policy)
         except Exception as error:
             self._failed(error)
             raise

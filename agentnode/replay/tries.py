@@ -1,0 +1,244 @@
+"""The tries of a step, which is run again before the handler sees how a try has ended.
+
+There are three reasons for another try: the policy of `ctx.retrying`, an outage of an integrated
+service in a strict run, and an integration that postpones the step. Only the first uses up the
+policy's attempts.
+
+All tries are one call, so they share its idempotency key, and the rules of replay see only its last
+outcome. Each failed try leaves an aside with the time of the next one. A long backoff is a wait
+under a key that no rule reads, so the task can suspend during it. So is any backoff after a try
+that has emitted output, because only a new run of the handler can replace those chunks."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from functools import cached_property
+from typing import Final, NoReturn, Protocol
+
+from agentnode.base.logs import get_logger
+from agentnode.base.outage import outage_delay_ms, outage_pause_ms
+from agentnode.base.outcome import Failed, from_exception
+from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.replay.calls import Kind
+from agentnode.replay.history import BACKOFF_KEY, aside_key
+from agentnode.replay.marks import Hints, digest
+from agentnode.replay.order import Turn
+from agentnode.replay.retries import RETRYING_LEVEL, Policy
+from agentnode.replay.run import Run
+from agentnode.replay.scope import Scope
+from agentnode.replay.slots import Address, Slot
+from agentnode.replay.waits import Pending
+from coord.client.journal_types import RESOLVED_KEY
+
+_SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
+_AFTER_OUTPUT_MS: Final = 1_000  # the least backoff, since a wait that is due does not suspend
+_MAX_ERROR_CHARS: Final = 500
+_NOT_RETRIED: Final = (
+    "ctx.retrying did not try this step again, because it had made durable calls of its own. Move"
+    " the part that can fail into an inner step"
+)
+
+
+class Suspend(Protocol):
+    """Waits for one of the signals or for the timeout, and suspends the task if it can."""
+
+    async def __call__(self, signals: Sequence[str], timeout_ms: float | None) -> None: ...
+
+
+OwnWait = Callable[[Suspend], Awaitable[None]]
+"""Takes the place of a backoff, on the event loop. After a suspension the step runs immediately,
+without another call of this function."""
+
+
+class StepPostponed(BaseException):
+    """Unwinds a step that is going to run again. `except Exception` does not catch this."""
+
+
+def waits_out_outages(run: Run, policy: Policy | None) -> bool:
+    """Return whether a call under this policy is retried during an outage."""
+    is_allowed = policy is None or policy.max_attempts > 1
+    return run.is_strict and is_allowed and run.held.claim.task_id != "local"
+
+
+class Tries:
+    """The tries of one step. They count from zero in each attempt of the task, and after an
+    operator's decision. `scope` is that of the latest one."""
+
+    scope: Scope | None = None
+    count = 0  # the tries that have ended without an outcome
+    is_postponed = False
+    _failures = 0  # those that count against the policy
+    _outage_since_ms: float | None = None
+    _due_ms = _pause_ms = 0.0
+    _reason = ""
+    _own_wait: OwnWait | None = None
+    _has_emitted = False  # the last try, in this run
+
+    def __init__(self, run: Run, slot: Slot, policy: Policy | None) -> None:
+        self._run, self._slot, self._policy = run, slot, policy
+        asides = run.history.asides
+        while run.has_tries and (found := asides.get(self._key(self.count + 1))):
+            last = json.loads(found.outcome)
+            self.count, self._due_ms = self.count + 1, last["next_at_ms"]
+            self._failures, self._outage_since_ms = last["failures"], last["outage_since_ms"]
+
+    @property
+    def _name(self) -> str:
+        return f"{self._slot.address.kind} {self._slot.address.label}"
+
+    @cached_property
+    def _subject(self) -> str:
+        history = self._run.history
+        decided = (one.number for one in history.notes if one.stored_key.startswith(RESOLVED_KEY))
+        return f"{self._name} after entry {max(history.last_failed_attempt, *decided, 0)}"
+
+    def _key(self, number: int) -> str:
+        return aside_key(self._subject, "try", number)
+
+    # ---- during a try, in any thread
+
+    @property
+    def can_start_over(self) -> bool:
+        """True if running the step again would repeat no durable call and no payment."""
+        scope, claim = self.scope, self._run.held.claim
+        if scope is None or claim.feature_level < RETRYING_LEVEL or claim.task_id == "local":
+            return False
+        return self._run.is_recording and not (scope.has_nested or scope.is_paid or scope.requests)
+
+    def postpone(self, reason: str, after_ms: float = 0, wait: OwnWait | None = None) -> NoReturn:
+        """End a try that `can_start_over`. Its outcome is discarded, even if it catches this."""
+        self.is_postponed, self._outage_since_ms = True, None
+        self._plan(reason, after_ms, wait)
+        raise StepPostponed(reason)
+
+    def postpone_for_outage(self, error: Exception) -> None:
+        """Do the same if this error is an outage that the step still waits out, or else return."""
+        meaning = from_exception(error, ())
+        if isinstance(meaning, Failed) and self._plan_for_outage(error, meaning):
+            self.is_postponed = True
+            raise StepPostponed(self._reason)
+
+    # ---- after a try
+
+    def allow(self, error: BaseException) -> bool:
+        """Return whether the step is tried again after this error."""
+        run, scope = self._run, self.scope
+        if not (run.is_recording and isinstance(error, Exception)):
+            return False
+        if self._policy is None and outage_delay_ms(error) is None:
+            return False
+        meaning = from_exception(error, run.permanent)
+        if not (isinstance(meaning, Failed) and meaning.retryable):
+            return False
+        if self._plan_for_outage(error, meaning):
+            return True
+        if (policy := self._policy) is None or self._failures + 1 >= policy.max_attempts:
+            return False
+        if scope is not None and scope.has_nested:  # another try would make those calls again
+            if error not in run.raised:
+                error.add_note(_NOT_RETRIED)
+            return False
+        self._failures += 1
+        if outage_delay_ms(error) is None:
+            self._outage_since_ms = None
+        after_ms = meaning.retry_after_ms
+        pause_ms = policy.backoff_ms(self._failures) if after_ms is None else after_ms
+        self._plan(meaning.error, pause_ms * (1 + random.random() * policy.jitter_permille / 1_000))
+        return True
+
+    def _plan_for_outage(self, error: Exception, meaning: Failed) -> bool:
+        run, delay_ms = self._run, outage_delay_ms(error)
+        if delay_ms is None or not (waits_out_outages(run, self._policy) and self.can_start_over):
+            return False
+        now_ms = run.waits.now_ms()
+        if self._outage_since_ms is None:
+            self._outage_since_ms = now_ms
+        if (pause_ms := outage_pause_ms(now_ms - self._outage_since_ms, delay_ms)) is not None:
+            self._plan(meaning.error, pause_ms)
+        return pause_ms is not None
+
+    def _plan(self, reason: str, pause_ms: float, wait: OwnWait | None = None) -> None:
+        self._reason = reason.partition("\n")[0][:_MAX_ERROR_CHARS]
+        self._pause_ms, self._own_wait = pause_ms, wait
+
+    def end(self) -> None:
+        """Close a try that another one follows, in the step's own thread."""
+        scope, self.scope, self.is_postponed = self.scope, None, False
+        self._run.check()
+        if self._run.is_strict and scope is not None and scope.given is not None:
+            scope.given.changes(scope.slot)
+        self.count += 1
+        self._has_emitted = scope is not None and scope.has_emitted
+        if self._has_emitted:
+            self._pause_ms = max(self._pause_ms, _AFTER_OUTPUT_MS)
+
+    async def record(self) -> None:
+        """Record the try that has just ended."""
+        run = self._run
+        if run.held.claim.task_id == "local":  # a direct call does not wait
+            return
+        self._due_ms = 0 if self._own_wait else math.ceil(run.waits.now_ms() + self._pause_ms)
+        get_logger("agentnode.task").info(
+            "step failed, and will be tried again",
+            **run.held.log_fields,
+            step=self._name,
+            tries=self.count,
+            after_ms=round(self._pause_ms),
+            error=self._reason,
+        )
+        content = {
+            "error": self._reason,
+            "next_at_ms": self._due_ms,
+            "after_ms": math.ceil(self._pause_ms),
+            "failures": self._failures,
+            "outage_since_ms": self._outage_since_ms,
+        }
+        item = JournalWrite(JournalState.STEP, self._key(self.count), json.dumps(content).encode())
+        await run.journal.write_in_order(item)
+
+    async def pause(self, has_timeout: Callable[[], bool]) -> None:
+        """Return when the next try is due. Raises the run's suspension if it suspends meanwhile."""
+        run, waits = self._run, 0
+        key = f"{BACKOFF_KEY}{digest(self._subject, 12)};{self.count}"
+
+        async def suspend(signals: Sequence[str], timeout_ms: float | None) -> None:
+            nonlocal waits
+            waits += 1
+            due_ms = None if timeout_ms is None else math.ceil(run.waits.now_ms() + timeout_ms)
+            await self._wait(f"{key};{waits}", signals, due_ms, has_timeout)
+
+        if self._own_wait is not None:
+            await self._own_wait(suspend)
+        elif not self._due_ms:
+            return
+        elif (left_ms := self._due_ms - run.waits.now_ms()) <= _SHORT_MS and not self._has_emitted:
+            await asyncio.sleep(max(0, left_ms) / 1_000)
+        else:
+            await self._wait(key, (), self._due_ms, has_timeout)
+        run.check()
+
+    async def _wait(
+        self,
+        key: str,
+        signals: Sequence[str],
+        due_ms: float | None,
+        has_timeout: Callable[[], bool],
+    ) -> None:
+        run, turn = self._run, Turn()
+        slot = Slot(Address(Kind.WAIT, False, "backoff", (1,), Hints()), key)
+        slot.deadline_ms = None if due_ms is None else int(due_ms)
+
+        def on_end(result: object) -> None:
+            turn.finish(result if isinstance(result, BaseException) else None)
+
+        # The handler does not expect to wait here, so no other task may take its concurrency key.
+        run.waiting_begins()
+        run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout))
+        try:
+            await turn.wait()
+        finally:
+            run.waits.withdraw(wait)
