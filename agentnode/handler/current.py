@@ -8,6 +8,7 @@ from functools import partial
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.run import Run
+from coord.client.primitives.observers import on_grant
 from coord.client.serializer.doubts import on_doubt
 
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
@@ -28,6 +29,7 @@ def current_context() -> AsyncTaskContext | TaskContext | None:
 def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     """Call this in the asyncio task or the thread of the handler."""
     current_handler.set(context)
+    on_grant.set(context._run.note_grant)
     on_doubt.set(partial(_stop_for_doubt, context._run) if context._run.is_strict else None)
     if not has_run_handlers.is_set():
         has_run_handlers.set()

@@ -20,6 +20,7 @@ class SharedClient(Client):
 
     def __init__(self, owned: Client, run: Run) -> None:
         vars(self).update(vars(owned))
+        self._note_grant = run.note_grant
         self.topics = topics_of(run, owned.topics)
 
     async def close(self) -> None:
@@ -29,8 +30,8 @@ class SharedClient(Client):
 class SharedBlockingClient(BlockingClient):
     """The same for plain functions. Calls run on the worker's event loop, in the given thread."""
 
-    def __init__(self, owned: Client, loop: asyncio.AbstractEventLoop, thread: int) -> None:
-        BlockingBase.__init__(self, owned, BlockingLoop((loop, thread)))
+    def __init__(self, owned: SharedClient, loop: asyncio.AbstractEventLoop, thread: int) -> None:
+        BlockingBase.__init__(self, owned, BlockingLoop((loop, thread), owned._note_grant))
 
     def close(self) -> None:
         """Do nothing: the worker closes its client."""

@@ -327,6 +327,8 @@ class DurableCall:
                 value = await (value if given is None else given.watched(value))
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
+        if self._run.session_grants.held:
+            self._run.session_grants.check_return(self._run, scope)
         self._run.returned(self._slot)
         return value
 

@@ -48,10 +48,12 @@ from agentnode.replay.output import DurableOutput, is_in_chat, is_output
 from agentnode.replay.raised import Raised
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.scope import Given, Scope, current_step
+from agentnode.replay.session_grants import SessionGrants
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord.client.journal_types import JournalCall, is_discarded, split_key
+from coord.client.primitives.observers import Acquired
 from coord.common import clock
 
 PARKED: Final = "code that can continue it"  # what a parked run waits for
@@ -116,6 +118,7 @@ class Run(ABC):
         self._warned: set[str] = set()
         self._thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
+        self.session_grants = SessionGrants()
         self.mistakes: list[Exception] = []  # after one of these, no call may start
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
@@ -245,6 +248,7 @@ class Run(ABC):
             self.output.close()
         self.branches.close()
         self.raised.clear()
+        self.session_grants.close()
         self._escaped = self.commits = None
         self._unwind = lambda: None  # the handler's task refers back to this run
 
@@ -315,6 +319,8 @@ class Run(ABC):
     def begin(self, call: Call, origin: Origin) -> Any:
         """Count a call, which is open until `end`, and return its slot or a request for `choose`.
         Raises StepRunningError if it could not be told from one that is open."""
+        if self.session_grants.held:
+            self.session_grants.check_call(self, call, origin)
         if self.before_call is not None:
             self.before_call()
         if origin.scope is not None:
@@ -379,6 +385,10 @@ class Run(ABC):
     def doubt(self, subject: str, text: str) -> None:
         """Report that a replay of this code may give a wrong result. That stops a strict run."""
         self.warn_once(subject, text)
+
+    def note_grant(self, acquired: Acquired) -> None:
+        """Note that the caller has acquired a grant of a client's session."""
+        self.session_grants.add(self, acquired)
 
     def outcome_of(self, call: Call, value: object) -> tuple[bytes, Any]:
         """Do the same as `round_trip`, with the error that the rules give."""

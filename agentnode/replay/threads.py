@@ -139,6 +139,8 @@ class BlockingCall:
                 scope.tries, tries.scope = tries, scope
             expose = self._run.services.expose
             value = (self._call if expose is None else expose(self._call)).invoke()
+        if self._run.session_grants.held:
+            self._run.session_grants.check_return(self._run, scope)
         self._run.returned(self._slot)
         return value
 

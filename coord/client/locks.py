@@ -103,6 +103,7 @@ class Locks(Primitive):
             return pb.ReleaseLockRequest(header=header, name=name, fencing_token=fencing_token)
 
         await self._core.write(RELEASE_LOCK, build, timeout_ms)
+        self._grants.ended(fencing_token)
 
     async def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the

@@ -9,6 +9,7 @@ from functools import cache
 from typing import Any, TypeVar
 
 from agentnode.replay.scope import current_step, inherit_step
+from coord.client.primitives.observers import on_grant
 from coord.common.tracing.active import active_tracer
 from coord.testing.transport import InMemoryChannel, Pairs
 from coord.testing.virtual_time import VirtualTime
@@ -32,6 +33,9 @@ class ThreadLoop:
         if (step := current_step()) is not None:  # and its step, which a fetch depends on
             context = context.copy()
             context.run(inherit_step, step)
+        if (observer := on_grant.get()) is not None:  # and whom to notify of its grants
+            context = context.copy()
+            context.run(on_grant.set, observer)
         return self._loop.call_soon_threadsafe(callback, *args, context=context)
 
     def create_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:

@@ -32,6 +32,7 @@ from coord.client.primitives.methods import (
     RELEASE_LOCK,
     SET_VALUE,
 )
+from coord.client.primitives.observers import Acquired, on_grant
 from coord.client.session import Session
 from coord.client.shielding import shielded
 from coord.client.transport.errors import (
@@ -165,7 +166,7 @@ class Grants:
         self._core = core
         self._held: dict[int, _Held] = {}  # by fencing token
         self._by_contender: dict[Contender, _Held] = {}
-        self._losses = LossWatch(core, self._ended)
+        self._losses = LossWatch(core, self.ended)
         self._cleanups = Cleanups(self._is_held)
         self._last_holder = 0
         self.refreshed: set[LockGrant] = set()  # those with a TTL that a block keeps renewing
@@ -355,7 +356,7 @@ class Grants:
         name, ttl_ms, token = wanted.name, wanted.ttl_ms, reply.fencing_token
         held = self._held.get(token)
         if held is None or held.lost.is_set():
-            self._ended(token)  # or its timer would give up the new grant, which has its token
+            self.ended(token)  # or its timer would give up the new grant, which has its token
             held = _Held(session, wanted, lambda: self._give_up(session, wanted, token))
             self._held[token] = self._by_contender[wanted.contender] = held
             self._losses.add(session, name, token)
@@ -363,6 +364,8 @@ class Grants:
             left_ms = reply.lock.remaining_ms or _left_ms(ttl_ms, asked_at_s)
             held.extended_to_s = 0.0  # the new TTL may be shorter
             held.renew(min(left_ms, ttl_ms))
+        if (observer := on_grant.get()) is not None:
+            observer(Acquired(wanted.kind, name, held.lost))
         return LockGrant(name, wanted.holder or "", token, session.session_id, ttl_ms, held.lost)
 
     def _forget(self, token: int) -> _Held | None:
@@ -378,7 +381,7 @@ class Grants:
         held = self._by_contender.get(contender)
         return held is not None and not held.lost.is_set()
 
-    def _ended(self, token: int) -> None:
+    def ended(self, token: int) -> None:
         """Notify the holder of a grant that the cluster has ended."""
         held = self._forget(token)
         if held is not None:

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Final, TypeVar
 
+from coord.client.primitives.observers import Acquired, Observer, on_grant
 from coord.client.transport.errors import ClientClosedError, CoordError
 from coord.client.transport.forks import check_same_process, forks
 
@@ -24,9 +25,15 @@ _WOULD_DEADLOCK: Final = (
 
 class BlockingLoop:
     """Runs coroutines for threads that wait for them. It starts an event loop of its own, unless it
-    is given one that is running, with the id of that loop's thread."""
+    is given one that is running, with the id of that loop's thread. `observer` replaces `on_grant`
+    in threads that have none."""
 
-    def __init__(self, running: tuple[asyncio.AbstractEventLoop, int] | None = None) -> None:
+    def __init__(
+        self,
+        running: tuple[asyncio.AbstractEventLoop, int] | None = None,
+        observer: Observer | None = None,
+    ) -> None:
+        self._observer = observer
         self._made_after_forks = forks()
         self._lock = threading.Lock()  # what is handed in after `close` began is never begun
         self._closed = False
@@ -38,8 +45,20 @@ class BlockingLoop:
             running = loop, self._thread.ident or 0
         self._loop, self._thread_id = running
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run(self, work: Coroutine[Any, Any, T], *, enters_block: bool = False) -> T:
         """Run it there and wait for its end. Interrupting the wait cancels it."""
+        if (observer := on_grant.get() or self._observer) is None:
+            return self._run(work)
+        grants: list[Acquired] = []  # they belong to this thread, not to the task that runs `work`
+        token = on_grant.set(grants.append)
+        try:
+            return self._run(work)
+        finally:
+            on_grant.reset(token)
+            for grant in grants:
+                observer(grant._replace(in_block=enters_block))
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
         try:
             check_same_process(self._made_after_forks)
         except ClientClosedError:
@@ -75,7 +94,7 @@ class BlockingLoop:
     def entered(self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Enter an async context manager there for the time of a block. The block's own exception
         is what its caller gets, whatever leaving comes to."""
-        entered = self.run(manager.__aenter__())
+        entered = self.run(manager.__aenter__(), enters_block=True)
         try:
             yield entered
         except BaseException as error:
