@@ -27,7 +27,7 @@ def _build_if_stale() -> None:
     with (SDK / "package.json").open() as lock:  # pytest's workers get here concurrently
         fcntl.flock(lock, fcntl.LOCK_EX)
         built = SDK / "dist" / "index.js"
-        newest = max(source.stat().st_mtime for source in (SDK / "src").iterdir())
+        newest = max(source.stat().st_mtime for source in (SDK / "src").rglob("*.ts"))
         if not built.exists() or built.stat().st_mtime < newest:
             subprocess.run([NODE, TSC, "-p", SDK / "tsconfig.build.json"], check=True)
 

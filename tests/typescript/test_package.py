@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from google.protobuf import descriptor_pool
-from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from tests.support.pages import Page
 from tests.support.typescript import NODE, SDK, TSC, needs_typescript
@@ -20,21 +20,17 @@ from tests.support.waiting import once_accepted
 
 pytestmark = needs_typescript
 
-LIST_METHODS = """
+LIST_FILES = """
+import { toBinary } from "@bufbuild/protobuf";
+import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import * as pb from "./dist/protocol.js";
-const methods = Object.values(pb).filter((one) => one.path);
-console.log(JSON.stringify(methods, (_, value) => (value?.byNumber ? value.fields : value)));
+const files = new Set(Object.values(pb).flatMap((one) => one.file ?? []));
+for (const file of files) {
+  for (const one of file.dependencies) files.add(one);
+  console.log(Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString("hex"));
+}
 """
 SLOW_FILES = "features", "handover", "mistakes", "retrying"
-TYPES = {
-    "string": "STRING",
-    "bytes": "BYTES MESSAGE",  # a message that the SDK does not decode
-    "bool": "BOOL",
-    "uint": "UINT32 UINT64 INT32 ENUM",
-    "sint": "SINT32",
-    "big": "UINT64 INT64",
-    "map": "MESSAGE",
-}
 
 
 def run(*command, cwd=SDK, **env):
@@ -46,28 +42,32 @@ def run(*command, cwd=SDK, **env):
     return done.stdout
 
 
-def check_fields(fields, message):
-    for name, (number, kind, *label) in fields.items():
-        field = message.fields_by_camelcase_name[name]
-        assert field.number == number, field.full_name
-        assert field.is_repeated == (label == ["repeated"] or kind == "map"), field.full_name
-        if isinstance(kind, dict):
-            check_fields(kind, field.message_type)
-            continue
-        allowed = [getattr(FieldDescriptor, f"TYPE_{one}") for one in TYPES[kind].split()]
-        assert field.type in allowed, field.full_name
-        assert kind == "big" or not re.search("token|session_id|revision", field.name)
+def definitions(proto, path=""):
+    """Return each field, enum value and method in a descriptor, with what the wire depends on."""
+    found = set()
+    for part, members in proto.ListFields():
+        if part.name in ("message_type", "nested_type", "enum_type", "service"):
+            for one in members:
+                found |= definitions(one, f"{path}.{one.name}")
+        elif part.name in ("field", "value", "method"):
+            facts = "name", "number", "type", "type_name", "label", "input_type", "output_type"
+            found |= {(path, *[getattr(one, fact, "") for fact in facts]) for one in members}
+    return found
 
 
-def test_the_messages_agree_with_the_proto_files():
+def test_the_generated_messages_agree_with_the_proto_files():
+    """They may lack later additions, so a change to proto/ does not need Node.js."""
     for module in (SDK.parents[1] / "coord" / "pb").glob("*_pb2.py"):
         importlib.import_module(f"coord.pb.{module.stem}")
-    methods = json.loads(run(NODE, "--input-type=module", "-e", LIST_METHODS))
-    assert len(methods) > 25
-    for one in methods:
-        method = descriptor_pool.Default().FindMethodByName(one["path"][1:].replace("/", "."))
-        check_fields(one["request"], method.input_type)
-        check_fields(one["response"], method.output_type)
+    generated, current = set(), set()
+    for line in run(NODE, "--input-type=module", "-e", LIST_FILES).split():
+        file = FileDescriptorProto.FromString(bytes.fromhex(line))
+        if not file.name.startswith("google/"):
+            source = descriptor_pool.Default().FindFileByName(file.name).serialized_pb
+            generated |= definitions(file)
+            current |= definitions(FileDescriptorProto.FromString(source))
+    assert len(generated) > 500
+    assert not generated - current, "run `npm run generate` in clients/typescript"
 
 
 def test_the_lock_file_names_no_registry():
@@ -83,24 +83,27 @@ def test_the_tests_in_javascript_pass(address, name):
 
 
 @pytest.fixture
-def grpc_js(tmp_path_factory):
-    """The installed package without its scripts: npm 10 runs `prepare` in a directory that it
+def dependencies(tmp_path_factory):
+    """The installed packages without their scripts: npm 10 runs `prepare` in a directory that it
     links, even with --ignore-scripts."""
     vendor = tmp_path_factory.mktemp("vendor")
     (vendor / "node_modules").symlink_to(SDK / "node_modules")
-    copy = shutil.copytree(SDK / "node_modules/@grpc/grpc-js", vendor / "grpc-js")
-    manifest = json.loads((copy / "package.json").read_text())
-    (copy / "package.json").write_text(json.dumps(manifest | {"scripts": {}}))
-    return copy
+    copies = []
+    for name in json.loads((SDK / "package.json").read_text())["dependencies"]:
+        copy = shutil.copytree(SDK / "node_modules" / name, vendor / name)
+        manifest = json.loads((copy / "package.json").read_text())
+        (copy / "package.json").write_text(json.dumps(manifest | {"scripts": {}}))
+        copies.append(copy)
+    return copies
 
 
 @pytest.mark.slow
-async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, grpc_js):
+async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, dependencies):
     page = Page("guides/typescript.md")
     # The SDK is already built, and other tests are using its files.
     run("npm", "pack", "--ignore-scripts", "--pack-destination", tmp_path)
     (tmp_path / "package.json").write_text('{"type": "module"}')
-    local = grpc_js, SDK / "node_modules/@types/node"
+    local = *dependencies, SDK / "node_modules/@types/node"
     install = "npm", "install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"
     run(*install, *tmp_path.glob("coord-sdk-*.tgz"), *local, cwd=tmp_path)
     for block in page.blocks("ts"):

@@ -28,28 +28,35 @@ export async function upload(
   for (let offset = 0, id = 0n; ; offset += CHUNK_BYTES) {
     const chunk = data.subarray(offset, offset + CHUNK_BYTES);
     const last = chunk.length < CHUNK_BYTES;
-    const response = await sessions.write(pb.WriteBlob, { ...owner, upload: id, offset, data: chunk, last });
-    if (last) return response.pointer;
+    const response = await sessions.write(pb.Blobs.method.write, {
+      ...owner,
+      upload: id,
+      offset: BigInt(offset),
+      data: chunk,
+      last,
+    });
+    if (last) return pb.bufferOf(response.pointer);
     id = response.upload;
   }
 }
 
-export function isPointer(data: Buffer): boolean {
+function isPointer(data: Buffer): boolean {
   return data.length === 56 && MARK.equals(data.subarray(0, 16));
 }
 
 /** Returns the value that a pointer stands for. Any other value is returned as it is. */
 export async function download(
   transport: Transport,
-  data: Buffer,
+  stored: Uint8Array,
   owner: { taskId: string; fencingToken?: bigint },
 ): Promise<Buffer> {
+  const data = pb.bufferOf(stored);
   if (!isPointer(data)) return data;
   const name = data.toString("hex", 16, 48);
   const size = Number(data.readBigUInt64BE(48));
-  const chunks: Buffer[] = [];
+  const chunks: Uint8Array[] = [];
   for (let chunk = 0; chunk * CHUNK_BYTES < size; chunk++) {
-    chunks.push((await transport.call(pb.ReadBlob, { ...owner, name, chunk })).data);
+    chunks.push((await transport.call(pb.Blobs.method.read, { ...owner, name, chunk })).data);
   }
   return Buffer.concat(chunks);
 }

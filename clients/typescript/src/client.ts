@@ -10,7 +10,6 @@ import { Sessions } from "./session.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
 import { Transport } from "./transport.js";
 import { checkOptions } from "./values.js";
-import type { Init } from "./wire.js";
 
 interface WriteOptions {
   /** Write only while this lock or task is still held. Otherwise the reason is `STALE_FENCING_TOKEN`. */
@@ -40,7 +39,7 @@ export class Client {
   ): Promise<Run<Out>> {
     const spec = submission(task, input, options, ["idempotencyKey"]);
     spec.payload = await upload(this.#sessions, spec.payload, { queue: spec.queue });
-    const { tasks } = await this.#sessions.write(pb.Submit, { tasks: [spec] });
+    const { tasks } = await this.#sessions.write(pb.Tasks.method.submit, { tasks: [spec] });
     return this.run(tasks[0]?.taskId ?? "");
   }
 
@@ -61,18 +60,22 @@ export class Client {
   }
 
   async get(key: string): Promise<{ value: Buffer; revision: bigint } | undefined> {
-    const [found] = (await this.#sessions.transport.call(pb.Range, { key: Buffer.from(key) })).kvs;
+    const [found] = (await this.#sessions.transport.call(pb.KV.method.range, { key: Buffer.from(key) })).kvs;
     return found && { value: Buffer.from(found.value), revision: found.modRevision };
   }
 
   /** Returns false if `ifRevision` did not match. */
   async put(key: string, value: string | Uint8Array, options: WriteOptions = {}): Promise<boolean> {
-    return this.#change(key, { requestPut: { key: Buffer.from(key), value: Buffer.from(value) } }, options);
+    return this.#change(
+      key,
+      { request: { case: "requestPut", value: { key: Buffer.from(key), value: Buffer.from(value) } } },
+      options,
+    );
   }
 
   /** Returns false if `ifRevision` did not match. */
   async delete(key: string, options: WriteOptions = {}): Promise<boolean> {
-    return this.#change(key, { requestDeleteRange: { key: Buffer.from(key) } }, options);
+    return this.#change(key, { request: { case: "requestDeleteRange", value: { key: Buffer.from(key) } } }, options);
   }
 
   /** Releases the client's locks and disconnects, so that the process can exit. */
@@ -81,13 +84,21 @@ export class Client {
     this.#sessions.transport.close();
   }
 
-  async #change(key: string, operation: Init<typeof pb.RequestOp>, options: WriteOptions): Promise<boolean> {
+  async #change(key: string, operation: pb.Init<typeof pb.RequestOpSchema>, options: WriteOptions): Promise<boolean> {
     checkOptions(options, ["fence", "ifRevision"]);
     const { fence, ifRevision } = options;
-    const compare =
-      ifRevision === undefined ? [] : [{ key: Buffer.from(key), target: pb.COMPARE_MOD, modRevision: ifRevision }];
+    const compare: pb.Init<typeof pb.CompareSchema>[] =
+      ifRevision === undefined
+        ? []
+        : [
+            {
+              key: Buffer.from(key),
+              target: pb.Compare_CompareTarget.MOD,
+              targetUnion: { case: "modRevision", value: ifRevision },
+            },
+          ];
     const txn = { compare, success: [operation] };
-    if (!fence) return (await this.#sessions.write(pb.Txn, txn)).succeeded;
-    return (await this.#sessions.write(pb.FencedTxn, { fences: [fence], txn })).txn?.succeeded ?? false;
+    if (!fence) return (await this.#sessions.write(pb.KV.method.txn, txn)).succeeded;
+    return (await this.#sessions.write(pb.Fences.method.txn, { fences: [fence], txn })).txn?.succeeded ?? false;
   }
 }

@@ -4,7 +4,6 @@ import * as grpc from "@grpc/grpc-js";
 import { type Access, certificateWith, fingerprintIn } from "./credentials.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
-import { type Decoded, EMPTY, type Init, type Message, decode, encode } from "./wire.js";
 
 const TICK_MS = 250;
 const MAX_BATCH_BYTES = 1 << 20;
@@ -18,11 +17,13 @@ export function failureFrom({
 }: {
   code: number;
   message: string;
-  details: Buffer;
+  details: Uint8Array;
 }): CoordError {
-  const found = decode(pb.Status, details).details.find((one) => one.typeUrl.endsWith("/google.rpc.ErrorInfo"));
+  const found = pb
+    .decode(pb.ErrorStatusSchema, details)
+    .details.find((one) => one.typeUrl.endsWith("/google.rpc.ErrorInfo"));
   if (found) {
-    const { reason, metadata } = decode(pb.ErrorInfo, found.value);
+    const { reason, metadata } = pb.decode(pb.ErrorInfoSchema, found.value);
     return new CoordError(reason, metadata.message ?? message, metadata, metadata.definite === "true");
   }
   if (BROKEN.includes(code)) return new CoordError("UNREACHABLE", message, {}, false);
@@ -31,11 +32,11 @@ export function failureFrom({
 
 function errorFrom({ code, details, metadata }: grpc.StatusObject): CoordError {
   const status = metadata.get("grpc-status-details-bin")[0] as Buffer | undefined;
-  return failureFrom({ code, message: details, details: status ?? EMPTY });
+  return failureFrom({ code, message: details, details: status ?? new Uint8Array() });
 }
 
 interface Pending {
-  resolve: (response: Buffer) => void;
+  resolve: (response: Uint8Array) => void;
   reject: (error: CoordError) => void;
   dueTick: number;
 }
@@ -45,12 +46,12 @@ export class Connection {
   isUsable = true;
   readonly #channel: grpc.Client;
   readonly #metadata = new grpc.Metadata();
-  readonly #pending = new Map<number, Pending>();
-  readonly #unsent: Init<typeof pb.StreamCall>[] = [];
+  readonly #pending = new Map<bigint, Pending>();
+  readonly #unsent: pb.Init<typeof pb.StreamCallSchema>[] = [];
   readonly #streams = new Set<{ cancel(): void }>();
-  #stream: grpc.ClientDuplexStream<Init<typeof pb.Calls.request>, unknown> | undefined;
+  #stream: grpc.ClientDuplexStream<pb.Init<typeof pb.Stream.method.calls.input>, unknown> | undefined;
   #watchdog: NodeJS.Timeout | undefined;
-  #lastId = 0;
+  #lastId = 0n;
   #tick = 0;
   #heardTick = 0;
 
@@ -80,12 +81,15 @@ export class Connection {
   }
 
   /** Makes a call of its own, outside the shared stream. */
-  unary<Q extends Message, R extends Message>(method: pb.Method<Q, R>, request: Init<Q>): Promise<Decoded<R>> {
+  unary<Q extends pb.Message, R extends pb.Message>(
+    method: pb.Method<Q, R>,
+    request: pb.Init<Q>,
+  ): Promise<pb.Decoded<R>> {
     return new Promise((resolve, reject) => {
       const call = this.#channel.makeUnaryRequest(
-        method.path,
-        (values: Init<Q>) => encode(method.request, values),
-        (data) => decode(method.response, data),
+        pb.pathOf(method),
+        (values: pb.Init<Q>) => pb.encode(method.input, values),
+        (data) => pb.decode(method.output, data),
         request,
         this.#metadata,
         { deadline: Date.now() + this.patienceMs },
@@ -100,15 +104,15 @@ export class Connection {
   }
 
   /** Opens a stream. `onEnd` is called once, however the stream ends. */
-  open<Q extends Message, R extends Message>(
+  open<Q extends pb.Message, R extends pb.Message>(
     method: pb.Method<Q, R>,
-    onMessage: (message: Decoded<R>) => void,
+    onMessage: (message: pb.Decoded<R>) => void,
     onEnd: (error: CoordError) => void,
-  ): grpc.ClientDuplexStream<Init<Q>, unknown> {
+  ): grpc.ClientDuplexStream<pb.Init<Q>, unknown> {
     const stream = this.#channel.makeBidiStreamRequest(
-      method.path,
-      (values: Init<Q>) => encode(method.request, values),
-      (data) => decode(method.response, data),
+      pb.pathOf(method),
+      (values: pb.Init<Q>) => pb.encode(method.input, values),
+      (data) => pb.decode(method.output, data),
       this.#metadata,
     );
     this.#streams.add(stream);
@@ -122,10 +126,11 @@ export class Connection {
     return stream;
   }
 
-  call(path: string, request: Buffer, waitMs: number, metadata?: Record<string, string>): Promise<Buffer> {
+  call(path: string, request: Buffer, waitMs: number, metadata?: Record<string, string>): Promise<Uint8Array> {
     const id = ++this.#lastId;
     const timeoutMs = waitMs + this.patienceMs;
-    if (this.#unsent.push({ id, method: path, request, timeoutMs, metadata }) === 1) setImmediate(() => this.#flush());
+    const call = { id, method: path, request, timeoutMs: BigInt(timeoutMs), metadata };
+    if (this.#unsent.push(call) === 1) setImmediate(() => this.#flush());
     return new Promise((resolve, reject) => {
       this.#pending.set(id, { resolve, reject, dueTick: this.#tick + timeoutMs / TICK_MS + 1 });
     });
@@ -145,7 +150,7 @@ export class Connection {
     while (this.#unsent.length) {
       this.#watchdog ??= setInterval(() => this.#watch(), TICK_MS).unref();
       this.#stream ??= this.open(
-        pb.Calls,
+        pb.Stream.method.calls,
         (batch) => this.#receive(batch),
         (error) => this.close(error),
       );
@@ -158,13 +163,13 @@ export class Connection {
     }
   }
 
-  #receive({ answers, closing }: Decoded<typeof pb.Calls.response>): void {
+  #receive({ answers, closing }: pb.AnswerBatch): void {
     this.#heardTick = this.#tick;
-    for (const { id, response, failure } of answers) {
+    for (const { id, outcome } of answers) {
       const call = this.#pending.get(id);
       this.#pending.delete(id);
-      if (failure) call?.reject(failureFrom(failure));
-      else call?.resolve(response);
+      if (outcome.case === "failure") call?.reject(failureFrom(outcome.value));
+      else call?.resolve(outcome.value ?? new Uint8Array());
     }
     if (closing) this.isUsable = false;
     if (!this.isUsable && !this.#pending.size) this.close();
@@ -190,7 +195,8 @@ export class Connection {
 export async function learnRoots(address: string, access: Access, known: string, patienceMs: number): Promise<string> {
   const ask = async (ca: string | null) => {
     const connection = new Connection(address, { ...access, token: "" }, ca, patienceMs);
-    return (await connection.unary(pb.GetRoots, {}).finally(() => connection.close())).roots.toString();
+    const { roots } = await connection.unary(pb.Auth.method.getRoots, {}).finally(() => connection.close());
+    return pb.bufferOf(roots).toString();
   };
   // Of the unverified response, only the certificate with the token's fingerprint is trusted.
   const trusted = known || certificateWith(fingerprintIn(access.token), await ask(null));

@@ -11,9 +11,8 @@ import { type RetryOptions, currentPolicy, withPolicy } from "./retrying.js";
 import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
 import { type Task, type TaskOptions, submission } from "./task.js";
-import { checkOptions, digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
+import { EMPTY, checkOptions, digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
 import type { Wait } from "./waits.js";
-import { EMPTY } from "./wire.js";
 
 const MAX_LABEL = 100;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
@@ -137,17 +136,17 @@ export class Context {
       name,
       summary,
       roles,
-      timeoutMs: timeoutMs === undefined ? 0 : duration(timeoutMs, "timeoutMs") || 1,
+      timeoutMs: BigInt(timeoutMs === undefined ? 0 : duration(timeoutMs, "timeoutMs") || 1),
     };
     await this.#beginWait("decision", `approval ${label}`, key, undefined, digest([data]));
     const { signal, deadline } = await this.#internal(noteKey(key, "requested", "wait"), async () => {
       const stored = await upload(services.sessions, data, { taskId: this.taskId });
-      const { recorded } = await services.sessions.write(pb.RequestApproval, {
+      const { recorded } = await services.sessions.write(pb.Waits.method.requestApproval, {
         call: { ...journal.lease, key },
         content: stored,
         ...terms,
       });
-      const { signal, detail } = recorded as pb.Entry;
+      const { signal, detail } = recorded as pb.JournalEntry;
       return { signal, deadline: (JSON.parse(detail) as { ends_at_ms: number }).ends_at_ms };
     });
     const value = await this.#wait({ key: signal, signal, deadline: deadline || Infinity });
@@ -171,7 +170,10 @@ export class Context {
         } catch (error) {
           // If an operator has retried this task since the child failed, the child runs again.
           const request = { ...journal.lease, childId };
-          if (error instanceof TaskFailedError && (await services.sessions.write(pb.RetryChild, request)).retried)
+          if (
+            error instanceof TaskFailedError &&
+            (await services.sessions.write(pb.Journal.method.retryChild, request)).retried
+          )
             return null;
           throw error;
         }
@@ -267,7 +269,7 @@ export class Context {
       const payload = await upload(services.sessions, spec.payload, { taskId: this.taskId });
       try {
         const request = { tasks: [{ ...spec, payload, idempotencyKey }], parent: { ...journal.lease, called } };
-        return (await services.sessions.write(pb.Submit, request)).tasks[0]?.taskId ?? "";
+        return (await services.sessions.write(pb.Tasks.method.submit, request)).tasks[0]?.taskId ?? "";
       } catch (error) {
         // An earlier execution has submitted it with other options.
         if (hasReason(error, "IDEMPOTENCY_CONFLICT") && error.metadata.task_id) return error.metadata.task_id;

@@ -16,7 +16,7 @@ import { DROPPED_KEY, type Difference, History, type Marks, type Outcome, PARKED
 import { type Recorded, type Role, SEPARATOR, isCommitment, likeness, noteKey } from "./history.js";
 import { Journal, type Writes } from "./journal.js";
 import type { Output } from "./output.js";
-import { type Claimed, JournalState } from "./protocol.js";
+import { type ClaimedTask, JournalState } from "./protocol.js";
 import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
 import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
 import type { Sessions } from "./session.js";
@@ -26,7 +26,7 @@ import { type Wait, Waits } from "./waits.js";
 const LATE_CALL_MS = 5_000; // how long a replay waits for a branch that awaits something else
 const FAILURE_GRACE_MS = 5_000; // how long a failed attempt waits for its other steps
 const LIVE = 2 ** 40; // new outcomes come after every journal position
-const { STEP, BEGUN, DONE, NOT_DONE } = JournalState;
+const { STEP, EFFECT_BEGUN, EFFECT_DONE, EFFECT_NOT_DONE } = JournalState;
 
 export interface Services {
   sessions: Sessions;
@@ -90,7 +90,7 @@ export class Execution implements Owner {
   #resolve!: (ending: Ending) => void;
 
   constructor(
-    readonly claim: Claimed,
+    readonly claim: ClaimedTask,
     readonly services: Services,
   ) {
     const host = {
@@ -367,9 +367,9 @@ export class Execution implements Owner {
       );
       this.#record(call, request.key, { failure: failureOf(error) }, undefined);
     } else {
-      this.journal.write([{ state: BEGUN, key: request.key, marks: JSON.stringify(call.marks) }], () => {
+      this.journal.write([{ state: EFFECT_BEGUN, key: request.key, marks: JSON.stringify(call.marks) }], () => {
         if (!this.isOver && !this.#isFinishing) void this.#perform(call, request);
-        else this.journal.write([{ state: NOT_DONE, key: request.key }], () => undefined);
+        else this.journal.write([{ state: EFFECT_NOT_DONE, key: request.key }], () => undefined);
       });
     }
   }
@@ -441,7 +441,7 @@ export class Execution implements Owner {
       });
     } else if (kind === "effect") {
       // An effect's entry keeps the position of its beginning, so a note marks that of its end.
-      if (stored) items.push({ state: DONE, key, outcome: stored });
+      if (stored) items.push({ state: EFFECT_DONE, key, outcome: stored });
       items.push({ state: STEP, key: noteKey(key, "ended", kind, token), outcome: toJson(key, ""), marks });
     } else items.push({ state: STEP, key: this.history.keyFor(call.marks.id, key, token), outcome: stored, marks });
     this.journal.write(items, () => this.#enqueue(call, outcome));

@@ -7,7 +7,8 @@
  */
 
 import type { Failure } from "./errors.js";
-import { type Entry, JournalState } from "./protocol.js";
+import type { Entry } from "./journal.js";
+import { JournalState } from "./protocol.js";
 import type { Backoff } from "./retrying.js";
 
 /** "internal" is for the calls that the SDK makes on behalf of another call. */
@@ -266,7 +267,7 @@ export class History {
     if (state === JournalState.WAITED || state === JournalState.TIMED_OUT) {
       const outcome = state === JournalState.WAITED ? { value } : { timedOut: true as const };
       records.set(`wait ${key}`, { id: `wait ${key}`, role: "internal", number, position: number, outcome });
-    } else if (state === JournalState.SIGNAL || state === JournalState.NOT_DONE) {
+    } else if (state === JournalState.SIGNAL || state === JournalState.EFFECT_NOT_DONE) {
       return;
     } else if (key.startsWith(DROPPED_KEY)) {
       for (const id of parsed(entry) as string[]) {
@@ -286,7 +287,8 @@ export class History {
       if (!record || record.backoff) record = { ...marks, number: record?.number ?? number, position: number };
       records.set(marks.id, record);
       record.position = number;
-      if (state !== JournalState.STEP) record.effect = { value: state === JournalState.DONE ? value : undefined };
+      if (state !== JournalState.STEP)
+        record.effect = { value: state === JournalState.EFFECT_DONE ? value : undefined };
       else if (key.includes(`${SEPARATOR}failed;`)) {
         const { backoff, ...failure } = parsed(entry) as Failure & { backoff?: Backoff };
         if (backoff) record.backoff = backoff;

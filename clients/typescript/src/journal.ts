@@ -10,12 +10,19 @@ import { download } from "./blobs.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
 import type { Sessions } from "./session.js";
-import type { Decoded } from "./wire.js";
 
-export type Writes = Batcher<pb.Item, Decoded<typeof pb.WriteJournal.response>["results"][number]>;
+export type Item = pb.Init<typeof pb.JournalItemSchema>;
+export type Writes = Batcher<Item, pb.JournalResult>;
+
+/** A journal entry, with the types that the replay computes with. */
+export interface Entry extends Pick<pb.JournalEntry, "state" | "key" | "signal" | "detail" | "marks"> {
+  number: number;
+  writtenUnixMs: number;
+  outcome: Buffer;
+}
 
 interface Write {
-  items: pb.Item[];
+  items: Item[];
   bytes: number;
   onDone: () => void;
 }
@@ -25,13 +32,13 @@ export class Journal {
   /** The number of the last entry that was read. */
   length = 0;
   /** The signals that no wait has consumed, oldest first. */
-  readonly unread: pb.Entry[] = [];
+  readonly unread: Entry[] = [];
   isBusy = false;
   readonly #writes: Write[] = [];
   readonly #commands: (() => Promise<void>)[] = [];
 
   constructor(
-    { taskId, fencingToken }: pb.Claimed,
+    { taskId, fencingToken }: pb.ClaimedTask,
     private readonly sessions: Sessions,
     private readonly batcher: Writes,
     private readonly listener: { onIdle(): void; onError(error: unknown): void },
@@ -40,27 +47,34 @@ export class Journal {
   }
 
   /** Returns the entries of earlier executions, with their outcomes. */
-  async load({ handover }: pb.Claimed): Promise<pb.Entry[]> {
+  async load({ handover }: pb.ClaimedTask): Promise<Entry[]> {
     if (!handover?.journalLength) return [];
     const { journal, journalLength } = handover;
-    const isWhole = journal.length === journalLength && journal.every((one) => one.outcome.length || !one.outcomeBytes);
+    const isWhole =
+      journal.length === Number(journalLength) && journal.every((one) => one.outcome.length || !one.outcomeBytes);
     const entries = isWhole ? this.#learn(journal) : await this.read(false);
     for (const entry of entries) entry.outcome = await download(this.sessions.transport, entry.outcome, this.lease);
     return entries;
   }
 
   /** Reads the entries that were added since the last read. */
-  async read(omitOutcomes = true): Promise<pb.Entry[]> {
-    for (let entries: pb.Entry[] = []; ;) {
-      const request = { ...this.lease, afterNumber: this.length, limit: 1_000, omitOutcomes, acceptPointers: true };
-      const page = await this.sessions.transport.call(pb.ReadJournal, request);
+  async read(omitOutcomes = true): Promise<Entry[]> {
+    for (let entries: Entry[] = []; ;) {
+      const request = {
+        ...this.lease,
+        afterNumber: BigInt(this.length),
+        limit: 1_000,
+        omitOutcomes,
+        acceptPointers: true,
+      };
+      const page = await this.sessions.transport.call(pb.Journal.method.read, request);
       entries = entries.concat(this.#learn(page.entries));
       if (!page.more) return entries;
     }
   }
 
   /** Calls `onDone` once the items are stored. If they are rejected, the listener is told instead. */
-  write(items: pb.Item[], onDone: () => void): void {
+  write(items: Item[], onDone: () => void): void {
     let bytes = 0;
     for (const item of items) {
       Object.assign(item, this.lease);
@@ -76,7 +90,17 @@ export class Journal {
     void this.#drain();
   }
 
-  #learn(entries: pb.Entry[]): pb.Entry[] {
+  #learn(received: pb.JournalEntry[]): Entry[] {
+    const entries = received.map(({ number, state, key, signal, detail, marks, writtenUnixMs, outcome }) => ({
+      number: Number(number),
+      state,
+      key,
+      signal,
+      detail,
+      marks,
+      writtenUnixMs: Number(writtenUnixMs),
+      outcome: pb.bufferOf(outcome),
+    }));
     for (const entry of entries) {
       if (entry.state === pb.JournalState.SIGNAL) this.unread.push(entry);
       this.length = entry.number;

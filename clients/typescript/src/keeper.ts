@@ -53,7 +53,7 @@ function report(lost: FromKeeper["lost"], term?: bigint): void {
 async function renewSession(now: number): Promise<void> {
   const current = session;
   if (!current.id || now - current.renewedAt < leaseMs / 4) return;
-  await transport.call(pb.KeepAlive, { sessionId: current.id });
+  await transport.call(pb.Sessions.method.keepAlive, { sessionId: current.id });
   current.renewedAt = now;
 }
 
@@ -61,7 +61,9 @@ async function renewLeases(now: number): Promise<void> {
   const due = [...leases].filter(([, lease]) => now - lease.renewedAt >= periodMs / 2);
   while (due.length) {
     const batch = due.splice(0, 1_000);
-    const { header, results } = await transport.call(pb.Heartbeat, { items: batch.map(([, lease]) => lease) });
+    const { header, results } = await transport.call(pb.Tasks.method.heartbeat, {
+      items: batch.map(([, lease]) => lease),
+    });
     for (const [, lease] of batch) lease.renewedAt = now;
     report(
       batch.flatMap(([number], index) => (results[index]?.error ? [[number, results[index].error.message]] : [])),

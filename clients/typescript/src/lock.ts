@@ -24,11 +24,11 @@ export async function acquire(transport: Transport, name: string, waitMs: number
   const session = await Session.open(transport, { ttlMs });
   try {
     do {
-      const wait = { waitMs: duration(Math.min(MAX_WAIT_MS, deadline - performance.now()), "waitMs") };
+      const pollMs = duration(Math.min(MAX_WAIT_MS, deadline - performance.now()), "waitMs");
       const { acquired, fencingToken } = await session.write(
-        pb.AcquireLock,
-        { name, holder: PROCESS_NAME, ...wait },
-        wait,
+        pb.Locks.method.acquire,
+        { name, holder: PROCESS_NAME, waitMs: BigInt(pollMs) },
+        { waitMs: pollMs },
       );
       if (!acquired) continue;
       const lock = within(undefined, () => hold(session, name, fencingToken, ttlMs));
@@ -57,8 +57,8 @@ function hold(session: Session, name: string, fencingToken: bigint, ttlMs: numbe
   const expireIn = (ms: number) => setTimeout(() => void end("could not be renewed in time"), ms).unref();
   const check = async () => {
     const sent = performance.now();
-    await session.transport.call(pb.KeepAlive, { sessionId: session.id }, { timeoutMs: ttlMs / 4 });
-    const { lock } = await session.transport.call(pb.GetLock, { name }, { timeoutMs: ttlMs / 4 });
+    await session.transport.call(pb.Sessions.method.keepAlive, { sessionId: session.id }, { timeoutMs: ttlMs / 4 });
+    const { lock } = await session.transport.call(pb.Locks.method.get, { name }, { timeoutMs: ttlMs / 4 });
     if (controller.signal.aborted) return;
     clearTimeout(expiry);
     if (lock?.fencingToken === fencingToken) expiry = expireIn(sent + ttlMs - performance.now());

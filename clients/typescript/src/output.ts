@@ -18,28 +18,28 @@ const PERIOD_MS = 25;
 const FLUSH_MS = 5_000;
 
 interface Emitted {
-  claim: pb.Claimed;
-  chunks: pb.Chunk[];
+  claim: pb.ClaimedTask;
+  chunks: { number: bigint; data: Buffer; format: pb.OutputFormat }[];
   bytes: number;
-  last: number;
+  last: bigint;
   /** The number of the last chunk that the current leader has. */
-  sent: number;
+  sent: bigint;
 }
 
 export class Output {
-  readonly #tasks = new Map<pb.Claimed, Emitted>();
+  readonly #tasks = new Map<pb.ClaimedTask, Emitted>();
   #term = 0n;
   #isSending = false;
 
   constructor(private readonly transport: Transport) {}
 
-  emit(claim: pb.Claimed, value: unknown): void {
+  emit(claim: pb.ClaimedTask, value: unknown): void {
     const { BYTES, TEXT, JSON } = pb.OutputFormat;
     const format = typeof value === "string" ? TEXT : value instanceof Uint8Array ? BYTES : JSON;
     const data = format === JSON ? toJson(value, "a chunk") : Buffer.from(value as string);
     if (data.length > MAX_CHUNK_BYTES)
       throw new PermanentError(`a chunk has ${data.length} bytes, but the limit is 64 KiB`);
-    const emitted = this.#tasks.get(claim) ?? { claim, chunks: [], bytes: 0, last: 0, sent: 0 };
+    const emitted = this.#tasks.get(claim) ?? { claim, chunks: [], bytes: 0, last: 0n, sent: 0n };
     this.#tasks.set(claim, emitted);
     emitted.chunks.push({ number: ++emitted.last, data, format });
     emitted.bytes += data.length + CHUNK_OVERHEAD;
@@ -50,17 +50,17 @@ export class Output {
   noteTerm(term = 0n): void {
     if (term <= this.#term) return;
     this.#term = term;
-    for (const emitted of this.#tasks.values()) emitted.sent = 0;
+    for (const emitted of this.#tasks.values()) emitted.sent = 0n;
     this.#wake();
   }
 
   /** Waits, for a limited time, until the leader has a task's output. */
-  async flush(claim: pb.Claimed): Promise<void> {
+  async flush(claim: pb.ClaimedTask): Promise<void> {
     const emitted = this.#tasks.get(claim);
     for (let ms = 0; emitted && emitted.sent < emitted.last && ms < FLUSH_MS; ms += 5) await sleep(5);
   }
 
-  forget(claim: pb.Claimed): void {
+  forget(claim: pb.ClaimedTask): void {
     this.#tasks.delete(claim);
   }
 
@@ -89,9 +89,11 @@ export class Output {
           chunks: items,
         }));
         // Output that is rejected is dropped: readers see a gap, and the task is not affected.
-        this.noteTerm((await this.transport.call(pb.Emit, { items, term }).catch(() => undefined))?.header?.term);
+        this.noteTerm(
+          (await this.transport.call(pb.Output.method.emit, { items, term }).catch(() => undefined))?.header?.term,
+        );
         if (term !== this.#term) break;
-        for (const { emitted, items } of batch) emitted.sent = items.at(-1)?.number ?? 0;
+        for (const { emitted, items } of batch) emitted.sent = items.at(-1)?.number ?? 0n;
       }
       await sleep(PERIOD_MS);
     }

@@ -13,8 +13,14 @@ const POLL_MS = 10_000;
 
 /** Returns a task's result, or undefined if it has not finished within `waitMs`. */
 export async function resultOf(transport: Transport, taskId: string, waitMs: number): Promise<Buffer | undefined> {
-  const request = { taskIds: [taskId], waitMs, omitPayload: true, acceptPointers: true, followReplaced: true };
-  const [task] = (await transport.call(pb.WaitTasks, request, { waitMs })).tasks;
+  const request = {
+    taskIds: [taskId],
+    waitMs: BigInt(waitMs),
+    omitPayload: true,
+    acceptPointers: true,
+    followReplaced: true,
+  };
+  const [task] = (await transport.call(pb.Tasks.method.wait, request, { waitMs })).tasks;
   if (!task) throw new CoordError("TASK_NOT_FOUND", `task ${taskId} does not exist, or its retention has ended`);
   if (task.state === pb.TaskState.DEAD) throw new TaskFailedError(taskId, "dead", task.lastError);
   if (task.state === pb.TaskState.CANCELLED) throw new TaskFailedError(taskId, "cancelled", task.lastError);
@@ -48,7 +54,7 @@ export class Run<Out = unknown> {
     checkOptions(options, ["id"]);
     const { id = randomUUID() } = options;
     const request = { taskId: this.id, name, value: toJson(value, `the value of signal "${name}"`), signalId: id };
-    await this.#sessions.write(pb.Signal, { ...request, followReplaced: true });
+    await this.#sessions.write(pb.Waits.method.signal, { ...request, followReplaced: true });
   }
 
   /** Decides a pending approval. With `requestId`, only the request that the person saw. */
@@ -57,11 +63,16 @@ export class Run<Out = unknown> {
     decision: { approved: boolean; by?: string; reason?: string; requestId?: bigint },
   ): Promise<void> {
     if (typeof decision.approved !== "boolean") throw new TypeError("`approved` must be true or false");
-    await this.#sessions.write(pb.DecideApproval, { ...decision, taskId: this.id, name, approve: decision.approved });
+    await this.#sessions.write(pb.Waits.method.decideApproval, {
+      ...decision,
+      taskId: this.id,
+      name,
+      approve: decision.approved,
+    });
   }
 
   async cancel(reason = ""): Promise<void> {
-    await this.#sessions.write(pb.Cancel, { taskId: this.id, reason, followReplaced: true });
+    await this.#sessions.write(pb.Tasks.method.cancel, { taskId: this.id, reason, followReplaced: true });
   }
 
   /** Yields what the handler emits, until the task has finished in any way. */

@@ -7,16 +7,16 @@ import { CoordError, hasReason } from "./errors.js";
 import * as pb from "./protocol.js";
 import { within } from "./scope.js";
 import type { CallOptions, Transport } from "./transport.js";
-import type { Decoded, Init, Message } from "./wire.js";
+import { uint64 } from "./values.js";
 
 export const PROCESS_NAME = `${hostname()}:${process.pid}`;
-type Settings = Init<typeof pb.OpenSession.request> & { ttlMs: number };
+type Settings = { ttlMs: number; kind?: string; name?: string; queues?: string[]; slots?: number };
 
 export class Session {
   hasEnded = false;
-  readonly #unanswered = new Set<number>(); // in ascending order
+  readonly #unanswered = new Set<bigint>(); // in ascending order
   readonly #timer: NodeJS.Timeout;
-  #lastSequence = 0;
+  #lastSequence = 0n;
 
   private constructor(
     readonly transport: Transport,
@@ -25,26 +25,32 @@ export class Session {
   ) {
     const renew = () => {
       transport
-        .call(pb.KeepAlive, { sessionId: id }, { timeoutMs: ttlMs / 3 })
+        .call(pb.Sessions.method.keepAlive, { sessionId: id }, { timeoutMs: ttlMs / 3 })
         .catch((error: unknown) => this.#note(error));
     };
     this.#timer = within(undefined, () => setInterval(renew, ttlMs / 3).unref());
   }
 
   static async open(transport: Transport, settings: Settings): Promise<Session> {
-    const request = { kind: "client", name: PROCESS_NAME, nonce: randomBytes(16), ...settings };
-    return new Session(transport, (await transport.call(pb.OpenSession, request)).sessionId, settings.ttlMs);
+    const request = {
+      kind: "client",
+      name: PROCESS_NAME,
+      nonce: randomBytes(16),
+      ...settings,
+      ttlMs: uint64(settings.ttlMs, "ttlMs"),
+    };
+    return new Session(transport, (await transport.call(pb.Sessions.method.open, request)).sessionId, settings.ttlMs);
   }
 
-  async write<Q extends Message, R extends Message>(
+  async write<Q extends pb.Message, R extends pb.Message>(
     method: pb.Method<Q, R>,
-    request: Init<Q>,
+    request: pb.Init<Q>,
     options: CallOptions = {},
-  ): Promise<Decoded<R>> {
+  ): Promise<pb.Decoded<R>> {
     const sequence = ++this.#lastSequence;
     const [ackedBelow = sequence] = this.#unanswered.add(sequence);
     try {
-      if (method.request.fields.header) {
+      if (method.input.field.header) {
         return await this.transport.call(
           method,
           { ...request, header: { sessionId: this.id, sequence, ackedBelow } },
@@ -70,7 +76,9 @@ export class Session {
   async close(): Promise<void> {
     this.hasEnded = true;
     clearInterval(this.#timer);
-    await this.transport.call(pb.CloseSession, { sessionId: this.id }, { timeoutMs: 2_000 }).catch(() => undefined);
+    await this.transport
+      .call(pb.Sessions.method.close, { sessionId: this.id }, { timeoutMs: 2_000 })
+      .catch(() => undefined);
   }
 
   #note(error: unknown): void {
@@ -101,7 +109,10 @@ export class Sessions {
     return (this.#current = await this.#opening);
   }
 
-  async write<Q extends Message, R extends Message>(method: pb.Method<Q, R>, request: Init<Q>): Promise<Decoded<R>> {
+  async write<Q extends pb.Message, R extends pb.Message>(
+    method: pb.Method<Q, R>,
+    request: pb.Init<Q>,
+  ): Promise<pb.Decoded<R>> {
     for (;;) {
       try {
         return await (await this.current()).write(method, request);

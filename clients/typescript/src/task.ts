@@ -2,9 +2,7 @@
 
 import { checkSize } from "./blobs.js";
 import type { Context } from "./context.js";
-import type * as pb from "./protocol.js";
-import { checkOptions, toJson } from "./values.js";
-import type { Init } from "./wire.js";
+import { checkOptions, toJson, uint64 } from "./values.js";
 
 /** Options that are not set have the defaults of the cluster. */
 export interface TaskOptions {
@@ -66,8 +64,18 @@ export function queueOf(options: TaskOptions): string {
   return options.queue ?? "default";
 }
 
-export function specOf({ concurrencyKey, ...options }: TaskOptions): Init<typeof pb.TaskSpec> {
-  return { ...options, needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1 } : undefined };
+export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
+  return {
+    ...options,
+    delayMs: uint64(options.delayMs, "delayMs"),
+    backoffInitialMs: uint64(options.backoffInitialMs, "backoffInitialMs"),
+    backoffMaxMs: uint64(options.backoffMaxMs, "backoffMaxMs"),
+    attemptTimeoutMs: uint64(options.attemptTimeoutMs, "attemptTimeoutMs"),
+    totalTimeoutMs: uint64(options.totalTimeoutMs, "totalTimeoutMs"),
+    retentionMs: uint64(options.retentionMs, "retentionMs"),
+    labels: labels && Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, value || ""])),
+    needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n } : undefined,
+  };
 }
 
 export function submission<In>(definition: Task<In>, input: In, given: TaskOptions, known: string[] = []) {

@@ -6,7 +6,6 @@ import { type Access, fingerprintIn } from "./credentials.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
 import { staysAwake, within } from "./scope.js";
-import { type Decoded, type Init, type Message, decode, encode } from "./wire.js";
 
 const OTHER_NODE = ["UNREACHABLE", "NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "WRITES_BLOCKED"];
 const RETRYABLE = [...OTHER_NODE, "BUSY", "DISK_FULL", "LOG_TOO_LARGE", "OUTCOME_UNKNOWN", "DEADLINE"];
@@ -45,21 +44,21 @@ export class Transport {
   }
 
   /** Sends the same bytes until there is an answer, so a retry keeps its session and sequence. */
-  call<Q extends Message, R extends Message>(
+  call<Q extends pb.Message, R extends pb.Message>(
     method: pb.Method<Q, R>,
-    request: Init<Q>,
+    request: pb.Init<Q>,
     { waitMs = 0, timeoutMs = this.timeoutMs, metadata }: CallOptions = {},
-  ): Promise<Decoded<R>> {
+  ): Promise<pb.Decoded<R>> {
     // The timers of a request do not belong to the handler that makes it.
     const reply = within(undefined, async () => {
-      const data = encode(method.request, request);
+      const data = pb.encode(method.input, request);
       const deadline = performance.now() + waitMs + timeoutMs;
       let mayHaveApplied = false;
       for (let pauseMs = 20; ; pauseMs = Math.min(2 * pauseMs, 500)) {
         let connection: Connection | undefined;
         try {
           connection = await this.connect();
-          return decode(method.response, await connection.call(method.path, data, waitMs, metadata));
+          return pb.decode(method.output, await connection.call(pb.pathOf(method), data, waitMs, metadata));
         } catch (error) {
           if (!(error instanceof CoordError)) throw error;
           if (connection && !error.definite) mayHaveApplied = true;
@@ -103,7 +102,7 @@ export class Transport {
       if (isDecided) throw new CoordError("CLOSED", "another node was chosen");
       const connection = new Connection(address, this.access, this.#roots, this.patienceMs);
       opened.push(connection);
-      const { member, leader } = await connection.unary(pb.NodeStatus, {});
+      const { member, leader } = await connection.unary(pb.Cluster.method.nodeStatus, {});
       if (member?.role !== "leader" && this.access.endpoints.length > 1) {
         await sleep(leader ? LEADER_GRACE_MS : 2 * LEADER_GRACE_MS);
       }

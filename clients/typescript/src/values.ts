@@ -2,8 +2,8 @@
 
 import { createHash } from "node:crypto";
 import { PermanentError } from "./errors.js";
-import { EMPTY } from "./wire.js";
 
+export const EMPTY: Buffer = Buffer.alloc(0);
 const MAX_DEPTH = 200;
 const BYTES_MARK = Buffer.from([0]);
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -87,4 +87,11 @@ export function checkOptions(options: object, known: readonly string[]): void {
 export function duration(ms: number, what: string): number {
   if (!Number.isFinite(ms)) throw new TypeError(`${what} must be a finite number of milliseconds, but is ${ms}`);
   return Math.max(0, Math.ceil(ms));
+}
+
+/** Converts an option for a 64-bit field of a request. */
+export function uint64(value: number | undefined, what: string): bigint {
+  const number = Number(value || 0);
+  if (Number.isSafeInteger(number) && number >= 0) return BigInt(number);
+  throw new RangeError(`${what} must be a whole number that is not negative, but is ${value}`);
 }

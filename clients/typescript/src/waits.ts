@@ -6,7 +6,7 @@
  */
 
 import type { Outcome } from "./history.js";
-import type { Journal } from "./journal.js";
+import type { Entry, Journal } from "./journal.js";
 import * as pb from "./protocol.js";
 import type { Sessions } from "./session.js";
 
@@ -43,17 +43,17 @@ export class Waits {
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly claim: pb.Claimed,
+    private readonly claim: pb.ClaimedTask,
     private readonly sessions: Sessions,
     private readonly journal: Journal,
     private readonly host: Host,
   ) {
-    this.#signalsKnownUntil = claim.clusterTimeMs;
+    this.#signalsKnownUntil = Number(claim.clusterTimeMs);
   }
 
   /** Returns an estimate of cluster time. */
   now(): number {
-    return this.claim.clusterTimeMs + Math.floor(performance.now() - this.#claimedAt);
+    return Number(this.claim.clusterTimeMs) + Math.floor(performance.now() - this.#claimedAt);
   }
 
   add(wait: Wait, onEnd: (outcome: Outcome) => void): void {
@@ -101,13 +101,13 @@ export class Waits {
   }
 
   /** Returns the wait that was the first to end, and its signal unless it has timed out. */
-  #firstDue(): { wait: Wait; signal: pb.Entry | undefined; at: number } | undefined {
+  #firstDue(): { wait: Wait; signal: Entry | undefined; at: number } | undefined {
     const oldest = new Map(this.journal.unread.toReversed().map((entry) => [entry.signal, entry]));
     const now = this.#signals().length ? this.#signalsKnownUntil : this.now();
     let first;
     for (const wait of this.#pending.keys()) {
       let signal = wait.signal === undefined ? undefined : oldest.get(wait.signal);
-      let at = signal ? signal.writtenUnixMs - this.claim.claimedUnixMs + this.claim.clusterTimeMs : Infinity;
+      let at = signal ? signal.writtenUnixMs + Number(this.claim.clusterTimeMs - this.claim.claimedUnixMs) : Infinity;
       // The cluster itself rejects the late decision of an approval.
       if (at > wait.deadline && !signal?.signal.startsWith("$")) [signal, at] = [undefined, wait.deadline];
       const isEarlier =
@@ -117,7 +117,7 @@ export class Waits {
     return first;
   }
 
-  #end(wait: Wait, signal: pb.Entry | undefined): void {
+  #end(wait: Wait, signal: Entry | undefined): void {
     const { key } = wait;
     if (key === undefined) {
       this.#pending.get(wait)?.({ timedOut: true });
@@ -127,11 +127,11 @@ export class Waits {
     }
     this.#isBusy = true;
     this.journal.command(async () => {
-      const request = { ...this.journal.lease, key, signals: [signal?.signal ?? NO_SIGNAL], timeoutMs: 0 };
-      const { ended } = await this.sessions.write(pb.Suspend, request);
+      const request = { ...this.journal.lease, key, signals: [signal?.signal ?? NO_SIGNAL], timeoutMs: 0n };
+      const { ended } = await this.sessions.write(pb.Waits.method.suspend, request);
       if (signal) this.journal.unread.splice(this.journal.unread.indexOf(signal), 1);
       this.#pending.get(wait)?.(
-        ended?.state === pb.JournalState.WAITED ? { value: ended.outcome } : { timedOut: true },
+        ended?.state === pb.JournalState.WAITED ? { value: pb.bufferOf(ended.outcome) } : { timedOut: true },
       );
       this.#pending.delete(wait);
       this.#isBusy = false;
@@ -150,11 +150,11 @@ export class Waits {
     const leftMs = this.#leftMs();
     if (leftMs <= 0 || this.#firstDue() || !this.host.isIdle()) return;
     this.isSuspending = true;
-    const { ended } = await this.sessions.write(pb.Suspend, {
+    const { ended } = await this.sessions.write(pb.Waits.method.suspend, {
       ...this.journal.lease,
       signals: this.#signals().slice(0, MAX_SHOWN_SIGNALS),
-      timeoutMs: leftMs === Infinity ? undefined : Math.min(leftMs, MAX_SUSPENSION_MS),
-      journalLength: this.journal.length,
+      timeoutMs: leftMs === Infinity ? undefined : BigInt(Math.min(leftMs, MAX_SUSPENSION_MS)),
+      journalLength: BigInt(this.journal.length),
     });
     if (!ended) this.host.onSuspended();
   }

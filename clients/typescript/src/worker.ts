@@ -9,6 +9,7 @@ import type { Client } from "./client.js";
 import { Context } from "./context.js";
 import { CoordError, PermanentError, describe, hasReason, isLeaseLost } from "./errors.js";
 import { type Ending, Execution, type Services } from "./execution.js";
+import type { Item } from "./journal.js";
 import type { FromKeeper, KeeperSettings, ToKeeper } from "./keeper.js";
 import { Output } from "./output.js";
 import * as pb from "./protocol.js";
@@ -105,14 +106,16 @@ export class Worker {
     );
     const batcher = <I, R>(request: (items: I[]) => Promise<{ results: R[] }>) => new Batcher(request);
     type Lease = Execution["journal"]["lease"];
-    this.#complete = batcher((items: (Lease & { result: Buffer })[]) => sessions.write(pb.Complete, { items }));
+    this.#complete = batcher((items: (Lease & { result: Buffer })[]) =>
+      sessions.write(pb.Tasks.method.complete, { items }),
+    );
     this.#fail = batcher((items: (Lease & { error: string; retryable: boolean })[]) =>
-      sessions.write(pb.Fail, { items }),
+      sessions.write(pb.Tasks.method.fail, { items }),
     );
     this.#release = batcher((items: (Lease & { reason: string; rejectedBy: string })[]) =>
-      sessions.write(pb.Release, { items }),
+      sessions.write(pb.Tasks.method.release, { items }),
     );
-    const writes = batcher((items: pb.Item[]) => sessions.write(pb.WriteJournal, { items }));
+    const writes = batcher((items: Item[]) => sessions.write(pb.Journal.method.write, { items }));
     this.#services = { sessions, writes, output: new Output(transport), log };
   }
 
@@ -186,8 +189,8 @@ export class Worker {
     const waitMs = this.#keeperSettings.periodMs;
     const request = {
       queues: this.#queues,
-      leaseTtlMs: leaseMs,
-      waitMs,
+      leaseTtlMs: BigInt(leaseMs),
+      waitMs: BigInt(waitMs),
       worker: name,
       journalFormat: 3,
       journalDialect: "typescript",
@@ -204,7 +207,7 @@ export class Worker {
         if (session !== declared) await this.#declare(session);
         declared = session;
         const maxTasks = Math.min(slots - this.#executions.size, 1_000);
-        const { header, tasks } = await session.write(pb.Claim, { ...request, maxTasks }, { waitMs });
+        const { header, tasks } = await session.write(pb.Tasks.method.claim, { ...request, maxTasks }, { waitMs });
         this.#services.output.noteTerm(header?.term);
         this.#tell({ hold: tasks.map((claim) => [this.#begin(claim), claim.taskId, claim.fencingToken]) });
         if (tasks.some((claim) => claim.featureLevel < FEATURE_LEVEL)) {
@@ -227,7 +230,7 @@ export class Worker {
   async #declare(session: Session): Promise<void> {
     const { tasks } = this.#options;
     this.#tell({ sessionId: session.id });
-    await session.write(pb.SetWorker, { types: tasks.map((task) => task.name) });
+    await session.write(pb.Scheduling.method.setWorker, { types: tasks.map((task) => task.name) });
     for (const queue of this.#queues) {
       const types = tasks
         .filter((task) => queueOf(task.options) === queue)
@@ -238,7 +241,11 @@ export class Worker {
           parameters: [{ name: "input" }],
         }));
       await session
-        .write(pb.Declare, { queue, types, fingerprint: digest([JSON.stringify(types)]) })
+        .write(pb.TaskTypes.method.declare, {
+          queue,
+          types,
+          fingerprint: digest(types.map((type) => pb.encode(pb.TaskTypeSchema, type))),
+        })
         .catch((error: unknown) => {
           if (hasReason(error, "SESSION_NOT_FOUND", "CLOSED")) throw error;
           this.#services.log(`could not declare the tasks of queue "${queue}": ${(error as Error).message}`);
@@ -247,7 +254,7 @@ export class Worker {
   }
 
   /** Starts a task, and returns the number of its lease. */
-  #begin(claim: pb.Claimed): number {
+  #begin(claim: pb.ClaimedTask): number {
     const number = ++this.#lastLease;
     const execution = new Execution(claim, this.#services);
     this.#executions.set(number, execution);
@@ -275,13 +282,13 @@ export class Worker {
       return;
     }
     if (!task) throw new Error(`this worker has no task named "${type}"`);
-    if (workflow && Object.values(workflow).some((parts) => parts.length)) {
+    if (workflow && [workflow.items, workflow.inputs, workflow.arguments].some((parts) => parts.length)) {
       throw new PermanentError(
         "the TypeScript SDK cannot run a workflow node that has several inputs: call it from a Python task",
       );
     }
     const data = await download(this.#services.sessions.transport, payload, execution.journal.lease);
-    const input = data.length && payloadForm !== pb.PAYLOAD_FORM_NONE ? fromJson(data, "the input") : undefined;
+    const input = data.length && payloadForm !== pb.PayloadForm.NONE ? fromJson(data, "the input") : undefined;
     await execution.start(() => {
       let parsed = input;
       try {

@@ -4,7 +4,6 @@ import { describe, it, mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApprovalRejectedError, Client, PermanentError, TaskFailedError, TimeoutError, Worker, task } from "coord-sdk";
 import { fromJson } from "../dist/values.js";
-import { decode, encode, message } from "../dist/wire.js";
 import { aborted, client, crash, parked, result, script, scripted, start, until } from "./harness.mjs";
 
 describe("waits", { concurrency: true }, () => {
@@ -241,14 +240,14 @@ describe("locks and keys", { concurrency: true }, () => {
 });
 
 describe("encodings and options", () => {
-  it("keeps all 64 bits, at any nesting and size", () => {
-    const type = message({ inner: [1, message({ id: [1, "big"], data: [2, "bytes"], n: [700, "sint"] })] });
-    for (const id of [1n, 2n ** 53n + 1n, 2n ** 64n - 1n]) {
-      for (const size of [0, 110, 127, 128, 16_370, 16_384, 2 ** 21]) {
-        const value = { inner: { id, data: Buffer.alloc(size, 7), n: -5 } };
-        assert.deepEqual(decode(type, encode(type, value)), value);
-      }
+  it("rejects a duration that a request cannot carry, and names it", async () => {
+    for (const delayMs of [-1, 0.5, Infinity]) {
+      await assert.rejects(
+        start(() => 1, { delayMs }),
+        { name: "RangeError", message: /^delayMs must be a whole number/ },
+      );
     }
+    assert.equal(await result(() => 1, { delayMs: null, priority: -5, labels: { empty: undefined } }), 1);
   });
 
   it("rejects integers that it would round", () => {
