@@ -44,7 +44,8 @@ def charge_usage(
 
     `usage` is the response of a client or framework, or only its usage, as an object or a
     dictionary. A usage does not name its model, so pass `model` with it. `provider` selects the
-    price list; the default is the model's maker. `latency_ms` defaults to the time since the step
+    price list; the default is the host that `rate_limits` has seen, or else the model's maker.
+    `latency_ms` defaults to the time since the step
     began, or since its previous call.
 
     If `usage` is None or reports no tokens, the call is unpriced, nothing is charged, and the

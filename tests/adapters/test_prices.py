@@ -122,6 +122,49 @@ def test_the_service_tier_changes_the_price() -> None:
     assert micro_usd("gpt-5", PLAIN, service_tier="flex") == micro_usd("gpt-5", PLAIN) / 2
 
 
+def test_a_batch_has_its_own_rate_or_none() -> None:
+    def price(model: str) -> int | None:
+        response = {"usage": PLAIN, "provider_details": {"processing": "batch"}}
+        return describe(response, model, "")["nano_usd"]
+
+    assert price("gpt-4o") == (2_500_000 + 1_000_000) / 2
+    assert micro_usd("claude-3-haiku", PLAIN) is not None
+    assert price("claude-3-haiku") is None
+
+
+def test_only_openrouter_means_free_by_a_cost_of_zero() -> None:
+    usage = {**PLAIN, "cost": 0}
+    assert micro_usd("openai/gpt-oss-120b", usage, "openrouter") == 0
+    assert micro_usd("openai/gpt-oss-120b", {**usage, "is_byok": True}, "openrouter") > 0
+    assert micro_usd("gpt-5", usage) == 2_250
+
+
+@pytest.mark.parametrize(
+    ("served", "is_priced"),
+    [
+        ("gpt-4o-2024-08-06", True),
+        ("o3-mini", True),
+        ("anthropic/claude-sonnet-4-5", True),
+        ("models/gemini-2.5-flash", True),
+        ("grok-4.3", True),
+        ("deepseek-r1:8b", False),
+        ("openai/gpt-oss-120b", False),
+        ("mistral-nemo", False),
+        ("command-r", False),
+        ("kimi-k2", False),
+        ("GLM-4.7", False),
+        ("Qwen3-27B-claude-opus-4-6-distilled", False),
+    ],
+)
+def test_on_an_unknown_host_only_closed_models_have_list_prices(
+    served: str, is_priced: bool
+) -> None:
+    for requested in served, "gpt-4o":  # many servers ignore the name in the request
+        response = {"model": served, "usage": PLAIN}
+        call = describe(response, requested, "", prices.ListPrices.CLOSED_MODELS)
+        assert (call["nano_usd"] is not None) == is_priced
+
+
 def test_a_name_may_start_with_its_provider() -> None:
     assert micro_usd("anthropic/claude-sonnet-4-5", PLAIN) == 3_000 + 1_500
     assert micro_usd("ollama/our-own", PLAIN) is None

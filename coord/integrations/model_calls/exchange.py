@@ -100,8 +100,9 @@ class Exchange:
                 self.failure = error
                 warn_once(self._ctx, "price", f"a budget's price function failed: {error!r}")
             self.is_recorded = True
-            model, provider = self._prompt.model, self._provider
-            record(self._ctx, response, model, provider, None, charges, self._request.billed)
+            model, provider, end = self._prompt.model, self._provider, self._request.billed
+            listed = self._prompt.list_prices
+            record(self._ctx, response, model, provider, None, charges, end, listed)
             self._notify()
 
     def _requested_tier(self, reply: Reply) -> object:

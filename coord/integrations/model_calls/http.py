@@ -21,16 +21,18 @@ from coord.integrations.model_calls import errors
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prompts import Prompt, read_prompt
 from coord.integrations.model_calls.replies import Reply
+from coord.integrations.model_calls.unlisted import UnlistedRequest
 
 # Both libraries call this for each request on the wire. A wrapper around the public `send` would
 # change how the `openai` client reads all responses, even outside handlers.
 _SEND: Final = "_send_single_request"
 _LIBRARIES: Final = ("httpx", "httpx2")
 
-observer: ContextVar[Callable[[Prompt, str], Observation | None] | None] = ContextVar(
+observer: ContextVar[Callable[[Prompt | None, str, Any], Observation | None] | None] = ContextVar(
     "model_observer", default=None
 )
-"""Is called with each request to a model and its URL, before the request is sent."""
+"""Is called before each POST request is sent, with its prompt if it is a known kind of model call,
+its URL, and the request itself."""
 
 _installed: set[str] = set()
 _lock: Final = threading.Lock()
@@ -109,11 +111,10 @@ def _observe(request: Any) -> Observation | None:
     if begin is None or request.method != "POST":
         return None
     url = request.url
-    if (found := read_prompt(url.path, request)) is None:
-        return None
-    seen = begin(found[0], f"{url.scheme}://{url.host}{url.path}")
+    prompt, body = read_prompt(url.path, request) or (None, {})
+    seen = begin(prompt, f"{url.scheme}://{url.host}{url.path}", request)
     if seen is not None:
-        seen.prepare(request, found[1])
+        seen.prepare(request, body)
     return seen
 
 
@@ -125,7 +126,9 @@ def _stop_futile_retries(response: Any) -> None:
 class Observation:
     """Feeds the response of one request to its exchange, while the client reads it."""
 
-    def __init__(self, exchange: Exchange, asks_for_usage: bool, *, raises_overloads: bool) -> None:
+    def __init__(
+        self, exchange: Exchange | UnlistedRequest, asks_for_usage: bool, *, raises_overloads: bool
+    ) -> None:
         self.request: Any = None
         self._exchange = exchange
         self._asks_for_usage, self._raises_overloads = asks_for_usage, raises_overloads
@@ -135,16 +138,21 @@ class Observation:
         """Choose the request to send. A stream of chat completions has usage only on demand."""
         self.request, self._wants_stream = request, body.get("stream") is True
         options = body.get("stream_options", {})
-        self._hides_usage = (
+        may_edit = (
             self._asks_for_usage
             and self._wants_stream
             and request.url.path.endswith("/completions")
-            and isinstance(options, dict)
-            and "include_usage" not in options
             and not request.headers.get("authorization", "").startswith("AWS4")  # signs the body
         )
-        if self._hides_usage:
-            content = json.dumps({**body, "stream_options": {**options, "include_usage": True}})
+        self._hides_usage = (
+            may_edit and isinstance(options, dict) and "include_usage" not in options
+        )
+        if self._hides_usage or (may_edit and options is None):
+            # The client sends None as null, but it is meant for servers that reject the field.
+            edited = {name: one for name, one in body.items() if name != "stream_options"}
+            if self._hides_usage:
+                edited["stream_options"] = {**options, "include_usage": True}
+            content = json.dumps(edited)
             headers = request.headers.copy()
             headers["content-length"] = str(len(content))
             self.request = type(request)(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import functools
 import math
 import re
@@ -10,10 +11,35 @@ from collections.abc import Mapping
 from contextlib import suppress
 from decimal import Decimal
 from fnmatch import fnmatchcase
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from genai_prices import Usage, calc_price
 from genai_prices.data_snapshot import get_snapshot
+
+# Models that only their makers can run, with the prefixes that gateways and clouds add. The list
+# errs on the side of leaving a model unpriced.
+_CLOSED_MODEL: Final = re.compile(
+    r"(?:.*/)?(?:[a-z-]+[.:])*"
+    r"(?:claude|gemini|grok|(?:chat)?gpt-(?!oss)|o\d|codex|text-embedding|composer-|moonshot-v1)",
+    re.IGNORECASE,
+)
+_DECISIONS: Final = "openai-decisions"  # this API has OpenAI's address, but its own prices
+
+
+class ListPrices(enum.Enum):
+    """Which list prices may apply to a call."""
+
+    ALL = enum.auto()
+    CLOSED_MODELS = enum.auto()
+    """The host is unknown. It is a proxy if the model is closed, but may run any other itself."""
+    NONE = enum.auto()
+    """The endpoint is unknown, and may have its own rates."""
+
+    def covers(self, model: str) -> bool:
+        """Return whether the model's list price applies."""
+        if self is ListPrices.CLOSED_MODELS:
+            return _CLOSED_MODEL.match(model) is not None
+        return self is ListPrices.ALL
 
 
 class _Rates(NamedTuple):
@@ -70,6 +96,15 @@ def provider_at(url: str) -> str:
     return next((one.id for one in get_snapshot().providers if re.match(one.api_pattern, url)), "")
 
 
+def seller_at(url: str, hint: str = "") -> tuple[str, ListPrices]:
+    """Return the provider of a request, and which of its prices apply. `hint` is the name that a
+    framework gives it."""
+    provider = provider_at(url) or hint
+    if url.endswith("/decisions") and provider in ("", "openai"):
+        provider = _DECISIONS
+    return provider, ListPrices.ALL if provider_at(url) else ListPrices.CLOSED_MODELS
+
+
 def list_price(
     counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
 ) -> tuple[Decimal | None, str]:
@@ -80,5 +115,10 @@ def list_price(
         found = calc_price(Usage(**counts), model, provider_id=seller, price_context=tier)
     except (LookupError, ValueError):  # the latter if the counts contradict each other
         return None, provider
+    if tier.get("processing") == "batch":
+        # Without a batch rate, the list answers with the standard one, which is usually double.
+        others = {name: one for name, one in tier.items() if name != "processing"}
+        if found.total_price == list_price(counts, model, provider, others)[0]:
+            return None, provider
     # The price is also zero for a model that is billed in other units, such as seconds.
     return found.total_price or None, provider or found.provider.id

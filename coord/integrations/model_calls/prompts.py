@@ -9,17 +9,20 @@ from typing import Any, Final, NamedTuple
 import pydantic_core
 
 from coord.integrations.model_calls.budgets import Tokens
+from coord.integrations.model_calls.prices import ListPrices
 
-# The paths of the calls that providers bill by tokens. Google and Bedrock name the model there.
+# The paths of the calls that providers bill. Google and Bedrock name the model there.
 _BILLED: Final = re.compile(
-    r"/(?:completions|responses|responses/compact|embeddings|images/generations|messages"
-    r"|interactions)$"
+    r"/(?:completions|responses|responses/compact|embeddings|messages|interactions|decisions"
+    r"|images/(?:generations|edits|variations)|audio/(?:speech|transcriptions|translations)"
+    r"|videos)$"
     r"|/(?P<google>[^/:]+):(?:(?:generate|streamGenerate|embed)Content|batchEmbedContents"
-    r"|rawPredict|streamRawPredict)$"
+    r"|rawPredict|streamRawPredict|predict|predictLongRunning)$"
     r"|/model/(?P<bedrock>.+)/invoke(?:-with-response-stream)?$"
 )
 _PROMPT_FIELDS: Final = frozenset(
     {"messages", "input", "prompt", "contents", "content", "requests", "previous_response_id"}
+    | {"instances", "file", "image"}
 )
 _OUTPUT_LIMITS: Final = ("max_completion_tokens", "max_output_tokens", "max_tokens")
 
@@ -35,6 +38,7 @@ class Prompt(NamedTuple):
     estimate: Tokens
     service_tier: object = None
     is_background: bool = False  # the usage comes with a later request
+    list_prices: ListPrices = ListPrices.ALL
 
 
 def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None:
@@ -42,11 +46,7 @@ def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None
     found = _BILLED.search(path)
     if found is None or found["google"] == "count-tokens":
         return None
-    try:
-        body = _parse(request.content)
-    except (ValueError, RuntimeError):  # the latter if the body is streamed
-        return None
-    if not isinstance(body, dict):
+    if not isinstance(body := _body_of(request), dict):
         return None
     # Other APIs have such paths too, but do not name a model.
     model = found["google"] or found["bedrock"] or body.get("model")
@@ -58,6 +58,23 @@ def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None
     estimate = Tokens(estimate_tokens(body), output)
     is_background = body.get("background") is True and not body.get("stream")
     return Prompt(model, estimate, body.get("service_tier"), is_background), body
+
+
+def unlisted_prompt(request: Any) -> Prompt:
+    """Describe a request that `read_prompt` does not recognize, but that has reported usage."""
+    body = _body_of(request)
+    model = body.get("model") if isinstance(body, dict) else None
+    name = model if isinstance(model, str) else ""
+    return Prompt(name, Tokens(0, 0), list_prices=ListPrices.NONE)
+
+
+def _body_of(request: Any) -> object:
+    if (form := getattr(request.stream, "fields", None)) is not None:  # files have no value
+        return {one.name: getattr(one, "value", None) for one in form}
+    try:
+        return _parse(request.content)
+    except (ValueError, RuntimeError):  # the latter if the body is streamed
+        return None
 
 
 def _parse(content: bytes) -> object:

@@ -12,7 +12,7 @@ from agentnode import AsyncTaskContext, TaskContext
 from agentnode.handler.adapters import record_model_call, warn_once
 from coord.client.durations import Duration, to_ms
 from coord.integrations.model_calls.budgets import Tokens
-from coord.integrations.model_calls.prices import list_price, own_price
+from coord.integrations.model_calls.prices import ListPrices, list_price, own_price
 from coord.integrations.model_calls.tokens import (
     advisors_in,
     counts_of,
@@ -24,7 +24,7 @@ from coord.integrations.model_calls.tokens import (
 # The cluster's bounds. A record beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256
 _MAX_AMOUNT: Final = 10**15
-_TIER_FIELDS: Final = ("service_tier", "speed")
+_TIER_FIELDS: Final = ("service_tier", "speed", "processing")
 _METADATA: Final = ("usage", "usage_metadata", "response_metadata", "provider_details")
 _TOKENS: Final = ("input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens")
 
@@ -54,6 +54,7 @@ def record(
     latency_ms: Duration | None,
     charges: Mapping[str, int],
     end_request: Callable[[dict[str, Any], Mapping[str, int], str], None] | None = None,
+    list_prices: ListPrices = ListPrices.ALL,
 ) -> None:
     """Record a call with what it costs each budget, by `end_request` if its start was reported. It
     has been paid for, so nothing that it reports may fail the task."""
@@ -63,7 +64,7 @@ def record(
         return
     model, provider = _name(model), _name(provider)
     try:
-        call = describe(reported, model, provider)
+        call = describe(reported, model, provider, list_prices)
     except Exception as error:
         warn_once(ctx, "usage", f"cannot read a model call's usage, so it is unpriced: {error!r}")
         call = describe(None, model, provider)
@@ -74,21 +75,22 @@ def record(
     else:
         end_request(call, charges, model)
     for advisor in advisors_in(usage_in(reported)):
-        record(ctx, advisor, "", provider, 0, {})
+        record(ctx, advisor, "", provider, 0, {}, None, list_prices)
 
 
-def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
+def describe(
+    reported: object, requested: str, provider: str, list_prices: ListPrices = ListPrices.ALL
+) -> dict[str, Any]:
     """Return the fields of a coord.v1.ModelCall for a response or its usage, without advisors."""
     counts, usd = counts_of(usage_in(reported)), None
     for advisor in advisors_in(usage_in(reported)):
         counts -= counts_of(advisor)
     model = _text(reported, "model", "model_name", "model_version") or requested
-    provider = provider or _text(reported, "provider_name", "model_provider")
+    provider = provider or _text(reported, "pricing_provider", "provider_name", "model_provider")
     if counts:
         counts |= searches_in(reported, model)
-        usd, provider = _price(
-            reported, counts, [one for one in (model, requested) if one], provider
-        )
+        models = [one for one in (model, requested) if one]
+        usd, provider = _price(reported, counts, models, provider, list_prices.covers(model))
     return {
         "model": model,
         "provider": provider,
@@ -99,13 +101,18 @@ def describe(reported: object, requested: str, provider: str) -> dict[str, Any]:
 
 
 def _price(
-    reported: object, counts: Counter[str], models: list[str], provider: str
+    reported: object, counts: Counter[str], models: list[str], provider: str, is_listed: bool
 ) -> tuple[Decimal | None, str]:
     for model in models:
         if (usd := own_price(counts, model)) is not None:
             return usd, provider
-    if billed := _billed(usage_in(reported)):
+    usage = usage_in(reported)
+    # Other gateways also report 0 if they do not know the price.
+    is_free = provider == "openrouter" and field(usage, "cost") == 0 and not field(usage, "is_byok")
+    if (billed := _billed(usage)) or is_free:
         return billed, provider
+    if not is_listed:
+        return None, provider
     tier = {name: text for name in _TIER_FIELDS if (text := _text(reported, name))}
     if tier.get("service_tier") == "batch":
         tier["processing"] = "batch"

@@ -28,6 +28,10 @@ _LAST_EVENTS: Final = (
     "response.failed",
     "response.incomplete",
     "interaction.completed",
+    "image_generation.completed",
+    "image_edit.completed",
+    "transcript.text.done",
+    "speech.audio.done",
 )
 
 

@@ -12,6 +12,7 @@ from agentnode.handler.adapters import doubt, enclosing_steps, state_of
 from coord.client.durations import Duration
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
 from coord.integrations.model_calls.exchange import Exchange
+from coord.integrations.model_calls.prices import ListPrices, seller_at
 from coord.integrations.model_calls.recording import record, tokens_in
 from coord.integrations.model_calls.tokens import field
 
@@ -29,6 +30,8 @@ class _Seen:
     steps: tuple[str, ...]
     exchange: Exchange | None
     budgets: set[str]
+    provider: str
+    list_prices: ListPrices
     tokens: Tokens = Tokens(0, 0)  # noqa: RUF009 - immutable
     response_id: object = None
     is_stream: bool = False
@@ -45,9 +48,11 @@ class _Seen:
 _lock: Final = threading.RLock()  # the garbage collector may end a stream at any time
 
 
-def remember(ctx: AsyncTaskContext | TaskContext, exchange: Exchange) -> None:
+def remember(
+    ctx: AsyncTaskContext | TaskContext, exchange: Exchange, provider: str, list_prices: ListPrices
+) -> None:
     """Keep a later report of this request's usage from counting it again."""
-    seen = _Seen(enclosing_steps(), exchange, set())
+    seen = _Seen(enclosing_steps(), exchange, set(), provider, list_prices)
     with _lock:
         recent = _recent(ctx)
         recent.append(seen)
@@ -78,46 +83,65 @@ def charge(
     """Record and charge a call that has ended, unless that has been done."""
     tokens = tokens_in(reported)
     charges: dict[str, int] | None
+    calls: list[_Seen] = []
     if not issubclass(type(ctx), AsyncTaskContext | TaskContext):  # a test's stand-in
         charges = amounts(prices, tokens)
-    elif (charges := _rest_of_known_calls(ctx, prices, reported, tokens)) is None:
-        charges = {}
+    else:
+        with _lock:
+            calls = _known_calls(ctx, reported, tokens)
+            charges = _rest_of(calls, prices)
+    if charges is None:
+        charges, list_prices = {}, ListPrices.ALL
+        if not provider:
+            provider, list_prices = _seller_of(calls, reported)
         try:
             charges = amounts(prices, tokens)
         finally:  # it has been paid for, even if a price function fails
-            record(ctx, reported, model, provider, latency_ms, charges)
+            record(ctx, reported, model, provider, latency_ms, charges, None, list_prices)
         return
     for name, amount in charges.items():
         ctx.charge(name, amount)
 
 
-def _rest_of_known_calls(
-    ctx: AsyncTaskContext | TaskContext, prices: Prices, reported: object, tokens: Tokens
-) -> dict[str, int] | None:
-    """Return what is still to be charged if the reported call is recorded, and otherwise None."""
-    with _lock:
-        step = enclosing_steps()[0]
-        own = [one for one in tuple(_recent(ctx)) if step in one.steps]
-        response_id = field(reported, "id") if field(reported, "usage") else None
-        calls = _same_call(own, tokens, response_id) or _adding_up_to(own, tokens)
-        if not step and any(one.is_recorded and one.steps[0] for one in calls):
-            doubt(ctx, "recorded", _OUTSIDE_ITS_STEP)
-        rest: dict[str, int] = {}
-        for one in calls:
-            one.is_reported = True
-            if one.exchange is None and not one.is_recorded:
-                return None  # `rate_limits` has seen it succeed
-            if one.exchange is None:
-                missing = {name: prices[name] for name in prices.keys() - one.budgets}
-                for name, amount in amounts(missing, one.tokens).items():
-                    rest[name] = rest.get(name, 0) + amount
-                one.budgets.update(missing)
-            elif one.exchange.bills:
-                one.exchange.prices = prices | one.exchange.prices
-            else:
-                one.exchange.withdraw()  # it was open only in case that it failed
-                return None
-        return rest if calls else None
+def _known_calls(
+    ctx: AsyncTaskContext | TaskContext, reported: object, tokens: Tokens
+) -> list[_Seen]:
+    """Return the requests of the current step that a report is about."""
+    step = enclosing_steps()[0]
+    own = [one for one in tuple(_recent(ctx)) if step in one.steps]
+    response_id = field(reported, "id") if field(reported, "usage") else None
+    calls = _same_call(own, tokens, response_id) or _adding_up_to(own, tokens)
+    if not step and any(one.is_recorded and one.steps[0] for one in calls):
+        doubt(ctx, "recorded", _OUTSIDE_ITS_STEP)
+    return calls
+
+
+def _seller_of(calls: list[_Seen], reported: object) -> tuple[str, ListPrices]:
+    """Use the address of the request, if it was observed or Pydantic AI has noted it."""
+    if calls:
+        return calls[0].provider, calls[0].list_prices
+    url = field(reported, "provider_url")
+    return "", seller_at(url)[1] if url and isinstance(url, str) else ListPrices.ALL
+
+
+def _rest_of(calls: list[_Seen], prices: Prices) -> dict[str, int] | None:
+    """Return what is still to be charged if the calls are recorded, and otherwise None."""
+    rest: dict[str, int] = {}
+    for one in calls:
+        one.is_reported = True
+        if one.exchange is None and not one.is_recorded:
+            return None  # `rate_limits` has seen it succeed
+        if one.exchange is None:
+            missing = {name: prices[name] for name in prices.keys() - one.budgets}
+            for name, amount in amounts(missing, one.tokens).items():
+                rest[name] = rest.get(name, 0) + amount
+            one.budgets.update(missing)
+        elif one.exchange.bills:
+            one.exchange.prices = prices | one.exchange.prices
+        else:
+            one.exchange.withdraw()  # it was open only in case that it failed
+            return None
+    return rest if calls else None
 
 
 def _same_call(own: list[_Seen], tokens: Tokens, response_id: object) -> list[_Seen]:

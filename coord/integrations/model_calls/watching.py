@@ -14,10 +14,12 @@ from coord.client.durations import Duration
 from coord.integrations.model_calls import errors, http
 from coord.integrations.model_calls.budgets import Budgets, Prices, Tokens, prices_of
 from coord.integrations.model_calls.exchange import Exchange
-from coord.integrations.model_calls.prices import provider_at
-from coord.integrations.model_calls.prompts import TYPICAL_OUTPUT_TOKENS, Prompt
+from coord.integrations.model_calls.prices import ListPrices, provider_at, seller_at
+from coord.integrations.model_calls.prompts import TYPICAL_OUTPUT_TOKENS, Prompt, unlisted_prompt
 from coord.integrations.model_calls.recording import tokens_in
 from coord.integrations.model_calls.reports import charge, remember
+from coord.integrations.model_calls.tokens import field
+from coord.integrations.model_calls.unlisted import UnlistedRequest
 
 
 class Role(enum.Enum):
@@ -84,6 +86,8 @@ class Watch:
         waiting = [one for one in self._exchanges if one.is_waiting]
         if has_usage and len(waiting) == 1:
             waiting[0].bill(response)
+        elif not has_usage and field(response, "state") == "suspended":
+            return  # Pydantic AI has submitted or polled a job, and a later poll has its usage
         elif not self._has_seen_request or (has_usage and not self._is_answered):
             # The model does not use httpx. It may be the fallback for one that does.
             self._has_reported = True
@@ -122,14 +126,21 @@ class Watch:
         """An adapter translates errors itself, after the framework's own retries and fallbacks."""
         return any(one._role is Role.ADAPTER for one in self._chain())
 
-    def _begin(self, prompt: Prompt, url: str) -> http.Observation | None:
+    def _begin(self, prompt: Prompt | None, url: str, request: Any) -> http.Observation | None:
         chain = self._chain()
         roles = {one._role for one in chain}
         is_direct = Role.CLIENT in roles and Role.ADAPTER not in roles
+        if prompt is None:
+            if not is_direct:
+                return None  # it may be any request, and a framework reports its own usage
+            other = UnlistedRequest(url, lambda: self._open(chain, unlisted_prompt(request), url))
+            return http.Observation(other, False, raises_overloads=False)
         if not chain or (prompt.is_background and not is_direct):
             return None  # the framework or the application polls for the usage
         exchange = self._open(chain, prompt, url)
-        return http.Observation(exchange, Role.CLIENT in roles, raises_overloads=is_direct)
+        # OpenRouter always sends the usage, so the application may rely on seeing it.
+        asks_for_usage = Role.CLIENT in roles and provider_at(url) != "openrouter"
+        return http.Observation(exchange, asks_for_usage, raises_overloads=is_direct)
 
     def _open(self, chain: list[Watch], prompt: Prompt, url: str) -> Exchange:
         assert self._ctx is not None
@@ -142,13 +153,15 @@ class Watch:
             prices |= one._prices
         # Frameworks call every server "openai" that has its API.
         hint = "" if adapter is None or adapter._provider == "openai" else adapter._provider
-        provider = provider_at(url) or hint
+        provider, list_prices = seller_at(url, hint)
+        if prompt.list_prices is not ListPrices.NONE:
+            prompt = prompt._replace(list_prices=list_prices)
         exchange = Exchange(
             self._ctx, prompt, provider, prices, bills=bool(billing), waits=adapter is not None
         )
         for one in chain:
             one._has_seen_request, one._latest = True, exchange
-        remember(self._ctx, exchange)
+        remember(self._ctx, exchange, provider, list_prices)
         owner = adapter or (billing or chain)[-1]
         if owner._role is not Role.CLIENT:
             owner._exchanges.add(exchange)
