@@ -25,6 +25,7 @@ from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.current import current_context
+from agentnode.handler.locks import TaskLockGrant
 from agentnode.handler.messages import Message
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Item, Result, Results
@@ -121,6 +122,7 @@ __all__ = [
     "TaskContext",
     "TaskFailedError",
     "TaskFunction",
+    "TaskLockGrant",
     "TaskState",
     "TaskSuspended",
     "UnfinishedSideEffectError",

@@ -28,6 +28,7 @@ from agentnode.handler.children import Children
 from agentnode.replay.asides import note_key_read
 from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.locks import Locks
 from agentnode.replay.retries import Retry, policy_of, retrying
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
@@ -53,6 +54,8 @@ class BaseContext:
         self._attempt, self._fencing_token = claim.attempt, claim.fencing_token
         self._handover = claim.handover
         self._run = run or DefaultRun(held, services)
+        if claim.handover is not None and claim.handover.locks:
+            Locks.of(self._run)  # the code may no longer have their blocks
         knows_its_step.set(True)
         self._children = Children(claim.workflow, self._run.doubt)
         self.task_id: str = claim.task_id

@@ -19,7 +19,12 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+)
 from datetime import datetime
 from functools import cached_property
 from random import Random
@@ -36,6 +41,7 @@ from agentnode.handler.base_context import MAX_CHECKPOINT_BYTES, BaseContext
 from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, ChildHandle, blocking
+from agentnode.handler.locks import AsyncLockBlock, BlockingLockBlock, TaskLockGrant
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
 from agentnode.handler.nondeterminism.values import RecordedValues
 from agentnode.handler.shared_client import SharedBlockingClient, SharedClient
@@ -382,6 +388,12 @@ class AsyncTaskContext(BaseContext):
         """Start a child like `call`, but return its handle without waiting for the result."""
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start(self._run, self._run.origin(), kind)
+
+    def lock(
+        self, name: str, shared: bool = False, wait_ms: Duration | None = None
+    ) -> AbstractAsyncContextManager[TaskLockGrant]:
+        """Hold a lock for the duration of an `async with` block. See `TaskContext.lock`."""
+        return AsyncLockBlock(self._run, name, shared, wait_ms)
 
     @asynccontextmanager
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
@@ -795,6 +807,23 @@ class TaskContext(BaseContext):
         self._check_process()
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start_blocking(self._run, kind, self._on_loop)
+
+    def lock(
+        self, name: str, shared: bool = False, wait_ms: Duration | None = None
+    ) -> AbstractContextManager[TaskLockGrant]:
+        """Hold a lock for the duration of a block: `with ctx.lock("account/7") as grant: ...`. It
+        is the lock of `client.locks`, but belongs to this run, which keeps it through crashes,
+        retries, waits and deploys. The task suspends while it waits for the lock.
+
+        After an exception, the lock is released by the handler's next durable call or its return,
+        so a failed attempt keeps it for its retry. A run that ends releases its locks. If it is
+        retried after another holder has had one, it parks instead of continuing in that block.
+
+        Raises LockNotAcquiredError after `wait_ms`, where 0 does not wait, and if the run is chosen
+        to end a deadlock.
+        """
+        self._check_process()
+        return BlockingLockBlock(self._run, name, shared, wait_ms, self._on_loop)
 
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:

@@ -36,7 +36,8 @@ from coord.client.serializer.plain import plain_json
 MAX_KEY_BYTES: Final = 1_024
 CHILD: Final = "child "  # begins the name of the step that identifies a child
 APPROVAL: Final = "approve "  # begins the name of a request for approval
-_FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:")
+LOCK: Final = "lock "  # begins the name of a request for a lock
+_FOLLOW_UPS: Final = ("$task:", "$workflow:", "$reply", "$board:", "$approval:", "$lock:")
 _CONTEXT_CLASS: Final = "<class 'agentnode.handler.context."  # as the serializer's error names it
 _UNCHANGED: Final = frozenset({str, int, bool})  # by a round trip through JSON
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
@@ -220,13 +221,14 @@ def wait_of(signals: Sequence[str], key: str | None) -> Call:
 
 def is_decision(signals: Sequence[str]) -> bool:
     """Return whether a wait for these signals is the handler's own, and does not merely follow up
-    on a child, a request, an approval or a board."""
+    on a child, a request, an approval, a lock or a board."""
     return any(not one.startswith(_FOLLOW_UPS) for one in signals)
 
 
 def step_word(function: str) -> str:
     """Return the identifier with which a handler makes a step of this name."""
-    return "approve" if function.startswith(APPROVAL) else function.removeprefix(CHILD)
+    is_method = function.startswith((APPROVAL, LOCK))
+    return function.partition(" ")[0] if is_method else function.removeprefix(CHILD)
 
 
 def wait_words(signals: Sequence[str]) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.order import Turn
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.retries import Policy
-from agentnode.replay.run import Run, Send, Visit
+from agentnode.replay.run import Run, RunLocks, Send, Visit
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Note, Recorded, Slot
 from agentnode.replay.tries import Tries
@@ -65,6 +65,12 @@ class DurableCall:
         self._timeouts_at_start: dict[str, timeouts.Timer] = {}
         self._timers: dict[str, timeouts.Timer] = {}  # at its cancellation
         self._expired_at_start: list[str] = []
+
+    @property
+    def recorded(self) -> JournalEntry | None:
+        """The entry of the call's outcome, even if the call was cancelled before it observed it."""
+        found = self._run.history.outcome(self._slot) if hasattr(self, "_slot") else None
+        return None if found is None else found.entry
 
     def step(self, policy: Policy | None = None) -> Coroutine[Any, Any, Any]:
         """Return the outcome of a step, which is tried as often as the policy allows."""
@@ -153,8 +159,7 @@ class DurableCall:
             if items := run.items_before(self._call, self._slot, is_command=is_command):
                 run.journal.submit(items, lambda _: None)  # the call's write reports a failure
             recorded = self._slot.failure or run.history.outcome(self._slot)
-            perform = perform if run.services.hold is None else self._never
-            work = perform() if recorded is None else self._replay(recorded, read)
+            work = self._new(perform) if recorded is None else self._replay(recorded, read)
             value = await (work if visit is None or run.is_strict else self._confirmed(visit, work))
             run.leave(self._call, self._slot, self._commits)
         except BaseException as error:
@@ -178,6 +183,19 @@ class DurableCall:
         """The timeouts of the branch's ancestors that were pending when the call began."""
         timers = self._timeouts_at_start.items()
         return {at: one for at, one in timers if at not in self._expired_at_start}
+
+    def _new(self, perform: Callable[[], Awaitable[Any]]) -> Awaitable[Any]:
+        """Return the work of a call that is not replayed."""
+        run = self._run
+        if run.services.hold is not None:
+            return self._never()
+        if run.locks is None or self._origin.scope is not None:
+            return perform()
+        return self._respecting(run.locks, perform)
+
+    async def _respecting(self, locks: RunLocks, perform: Callable[[], Awaitable[Any]]) -> Any:
+        await locks.before_call(self._origin, locks.obstacle())
+        return await perform()
 
     async def _never(self) -> Any:
         assert self._run.services.hold is not None

@@ -20,6 +20,7 @@ from coord.client.journal_types import (
     OBSERVED_HINT,
     PARKED_KEY,
     RESOLVED_KEY,
+    UNLOCKED_HINT,
     UNOBSERVED_KEY,
     is_aside,
     summary_of,
@@ -130,6 +131,7 @@ class History:
         self.asides: dict[str, JournalEntry] = {}  # by their keys
         self.generated: dict[str, bytes] = {}  # see `agentnode.replay.generated`
         self.patches: dict[str, bool] = {}
+        self.unlocked: set[int] = set()  # see `agentnode.replay.locks`
         self.failed_under: dict[str, int] = {}  # by call, the token of its last dropped failure
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
@@ -181,21 +183,28 @@ class History:
             self.notes.append(entry)
         elif entry.hint == PATCH_HINT:
             self.patches[entry.key] = json.loads(entry.outcome)
+        elif entry.hint.startswith(UNLOCKED_HINT):
+            self.unlocked.add(int(entry.hint.removeprefix(UNLOCKED_HINT)))
+            self.last_success = entry.number
         elif key.startswith(DROP_KEY):
             self._drop(entry.number, **json.loads(entry.outcome))
         elif state in _OUTCOMES and not key.startswith(_NO_CALLS):
-            found = self.addresses[key] = address_in(key)
-            address, note = found or (None, Note.NONE)
-            if address is not None and note:
-                self._note(self.slot(address), note, entry)
-                return
-            if address is not None:
-                self.slot(address)
-            elif state is JournalState.STEP:
-                self.has_plain_steps = True
-            self.outcomes[_OUTCOMES[state], key] = Recorded(entry.number, entry)
-            if state is not JournalState.TIMED_OUT:
-                self.last_success = entry.number
+            self._learn_outcome(entry)
+
+    def _learn_outcome(self, entry: JournalEntry) -> None:
+        key, state = entry.stored_key, entry.state
+        found = self.addresses[key] = address_in(key)
+        address, note = found or (None, Note.NONE)
+        if address is not None and note:
+            self._note(self.slot(address), note, entry)
+            return
+        if address is not None:
+            self.slot(address)
+        elif state is JournalState.STEP:
+            self.has_plain_steps = True
+        self.outcomes[_OUTCOMES[state], key] = Recorded(entry.number, entry)
+        if state is not JournalState.TIMED_OUT:
+            self.last_success = entry.number
 
     def has_calls(self, left: Handover | None) -> bool:
         """Return whether earlier runs have left anything about a call."""

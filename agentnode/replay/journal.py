@@ -101,11 +101,12 @@ class Journal:
         """Start a task that does not count as a branch of the handler."""
         return asyncio.get_running_loop().create_task(work, context=self._context.copy())
 
-    def keep(self, work: Coroutine[Any, Any, None]) -> None:
-        """Start such a task, which no caller awaits."""
+    def keep(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start such a task, which no caller has to await."""
         task = self.start(work)
         self._kept.add(task)
         task.add_done_callback(self._kept.discard)
+        return task
 
     def submit(self, items: Sequence[JournalWrite], on_written: OnWritten) -> None:
         """Write items in one request, whatever becomes of the caller. Report on the last one."""

@@ -39,7 +39,7 @@ from agentnode.replay.branches import Branch, Branches, Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.commits import Commits
 from agentnode.replay.effects import Effects
-from agentnode.replay.history import Aside, History, drop_entry
+from agentnode.replay.history import Aside, History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.order import Order
@@ -73,6 +73,25 @@ class Visit(Protocol):
     slot: Slot
 
 
+class RunLocks(Protocol):
+    """See `agentnode.replay.locks`."""
+
+    @property
+    def has_releases(self) -> bool: ...
+
+    def note_failure(self, slot: Slot) -> None: ...
+
+    def obstacle(self, *, may_block: bool = False) -> Any: ...
+
+    def release_deferred(self) -> None: ...
+
+    async def before_call(self, origin: Origin, obstacle: Any) -> None: ...
+
+    async def before_waiting(self, *, suspends: bool) -> bool: ...
+
+    async def released(self) -> bool: ...
+
+
 class Run(ABC):
     """The state that all durable calls of one run share. A subclass adds the replay rules.
 
@@ -95,6 +114,8 @@ class Run(ABC):
         self.source = source
         self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
         self.retrying: Any = None  # see `agentnode.replay.retries`
+        self.locks: RunLocks | None = None
+        self._final_keys: set[str] = set()  # see `make_final`
         self.journal = Journal(held, services.journal)
         self.keys = IdempotencyKeys(held.claim, self.history)
         self.reads = Reads(held, services, self.journal) if held.claim.feeds_cache else None
@@ -205,11 +226,16 @@ class Run(ABC):
         with contextlib.suppress(TimeoutError):  # it is now the run's fatal error
             await self.check_timeouts(None)
         await self._before_closing(outcome)
+        has_returned = self.is_recording and isinstance(outcome, Done)
         self.close()
         self._is_concluded = True
         if (parked := await self._parking(outcome)) is not None:
             give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
             return parked
+        if self.locks is not None:
+            if has_returned and self._fatal is None:
+                self.locks.release_deferred()
+            await self.locks.released()
         if self._suspended_for is not None:
             # The worker drops a result with a warning, because it no longer has the lease.
             return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
@@ -249,11 +275,12 @@ class Run(ABC):
         self.branches.close()
         self.raised.clear()
         self.session_grants.close()
-        self._escaped = self.commits = None
+        self._escaped = self.commits = self.locks = None
         self._unwind = lambda: None  # the handler's task refers back to this run
 
     async def _retry_with(self, keys: list[str], outcome: Outcome) -> Outcome:
         """Have the next attempt repeat the failures under these keys, and return the outcome."""
+        keys = [one for one in keys if one not in self._final_keys]
         try:
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
         except Exception:  # the failure of the attempt must still be reported
@@ -449,7 +476,9 @@ class Run(ABC):
     def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
         """Return the item that records an exception. It names the failures that led to it, as of a
         nested step, so that they are dropped together."""
-        content = {**failures.record_of(error), "caused_by": self.causes_of(slot, error)}
+        final = set(map(failure_id, self._final_keys))
+        causes = [one for one in self.causes_of(slot, error) if one not in final]
+        content = {**failures.record_of(error), "caused_by": causes}
         return self.failure(slot, Note.FAILED, content)
 
     def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
@@ -472,6 +501,12 @@ class Run(ABC):
     def raising(self, slot: Slot, error: BaseException) -> None:
         """Remember which entry an exception stands for, in case it escapes the handler."""
         self.raised.add(slot, error)
+        if self.locks is not None:
+            self.locks.note_failure(slot)
+
+    def make_final(self, slots: Sequence[Slot]) -> None:
+        """Keep a retry from repeating these failed calls."""
+        self._final_keys.update(one.failure.entry.stored_key for one in slots if one.failure)
 
     def replayed_failure(self, call: Call, slot: Slot) -> BaseException:
         """Return the recorded exception of a call."""
@@ -505,11 +540,13 @@ class Run(ABC):
         self._stop(self.suspension)
         asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
 
-    async def refuse(self, origin: Origin, reason: str) -> NoReturn:
+    async def refuse(
+        self, origin: Origin, reason: str, entry: JournalEntry | None = None
+    ) -> NoReturn:
         """Park a run that cannot continue, or fail it if it may not be parked."""
         if self.parks_on_change:
             self.check()
-            self.note_change(reason)
+            self.note_change(reason, entry)
             await self.park(origin)
         self.break_with(ReplayError(reason))
 
@@ -525,6 +562,9 @@ class Run(ABC):
     async def flush_output(self) -> None:
         if self.output is not None:
             await self.output.store()
+
+    async def release_locks(self, *, suspends: bool) -> bool:
+        return self.locks is not None and await self.locks.before_waiting(suspends=suspends)
 
     def is_reacting(self) -> bool:
         return self.order.is_busy

@@ -19,7 +19,7 @@ from agentnode.replay.inputs.recorder import Captured
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.retries import Policy
-from agentnode.replay.run import Run, Send, Visit
+from agentnode.replay.run import Run, RunLocks, Send, Visit
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Slot
 from agentnode.replay.tries import Tries
@@ -63,7 +63,11 @@ class BlockingCall:
         def work() -> tuple[bytes, Any]:
             if items := run.items_before(call, self._slot, is_command=as_entry):
                 self._on_loop(run.journal.write(*items))
-            return self._replay(as_entry) or perform()
+            if (replayed := self._replay(as_entry)) is not None:
+                return replayed
+            if run.locks is not None and run.services.hold is None:
+                self._respect_locks(run.locks)
+            return perform()
 
         run.check()
         found, visit = run.begin(call, self._origin), None
@@ -84,6 +88,12 @@ class BlockingCall:
             run.end(call, visit)
         run.observe(call, self._origin, outcome)
         return value
+
+    def _respect_locks(self, locks: RunLocks) -> None:
+        if self._origin.scope is not None:
+            return
+        if (obstacle := locks.obstacle(may_block=True)) or locks.has_releases:
+            self._on_loop(locks.before_call(self._origin, obstacle))
 
     def _hold(self) -> Any:
         assert self._run.services.hold is not None

@@ -26,7 +26,7 @@ from agentnode.replay.calls import Kind, is_decision
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.slots import WAITS_LEVEL, Note, Recorded, Slot
-from coord.client.journal_types import JournalCall
+from coord.client.journal_types import LOCK_SIGNAL, JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.common import clock
@@ -100,6 +100,16 @@ class Pending:
         return self.signals[0][len(MAILBOX_SIGNAL) :] if is_one else ""
 
 
+def _is_no_mailbox(signal: str) -> bool:
+    return not signal.startswith(MAILBOX_SIGNAL)
+
+
+def _rank(signal: str) -> tuple[bool, bool]:
+    """Order the signals of a list that is truncated. The mailboxes must all fit. Locks and children
+    come last, because a list with nothing else tells the cluster that the run may be deadlocked."""
+    return _is_no_mailbox(signal), signal.startswith((LOCK_SIGNAL, "$task:", "$workflow:"))
+
+
 def _is_like_a_sleep(wait: Pending) -> bool:
     """Return whether a wait can resume its task with nothing to show that it was for a signal."""
     return wait.slot.address.named and (wait.deadline_ms is not None or bool(wait.mailbox))
@@ -116,6 +126,10 @@ class Handler(Protocol):
 
     async def flush_output(self) -> None:
         """Store its durable output."""
+
+    async def release_locks(self, *, suspends: bool) -> bool:
+        """Release the locks that wait for its next call, if that cannot come. Return whether there
+        were any."""
 
     def is_reacting(self) -> bool:
         """Return whether it has yet to react to an outcome."""
@@ -196,7 +210,7 @@ class Waits:
             while self._pending:
                 self._changed.clear()
                 await self._handler.drained()
-                if self._pending:
+                if self._pending and not await self._handler.release_locks(suspends=False):
                     await self._advance()
         except Exception as error:
             self.end_all(lambda error=error: error)  # type: ignore[misc]
@@ -221,7 +235,7 @@ class Waits:
             await self._watch()
         elif grace_s > 0:
             await self._nap(grace_s)
-        else:
+        elif not await self._handler.release_locks(suspends=True):
             await self._suspend()
 
     def _has_timeout(self) -> bool:
@@ -461,7 +475,7 @@ class Waits:
         waits_for = None
         try:
             names = list(dict.fromkeys(name for wait in waits for name in wait.signals))
-            names.sort(key=lambda name: not name.startswith(MAILBOX_SIGNAL))  # these must all fit
+            names.sort(key=_rank if len(names) > _MAX_NAMES else _is_no_mailbox)
             left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
             if is_shared:
                 length = self._journal.length_read

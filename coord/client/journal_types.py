@@ -45,6 +45,12 @@ ACTED_ON: Final = "acted on "
 CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
 """Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
 
+LOCK_SIGNAL: Final = "$lock:"
+"""Followed by the number of a `ctx.lock` block, this is the signal of its request and its wait."""
+
+UNLOCKED_HINT: Final = "unlocked;"
+"""Followed by the number of such a block, this is the hint of the entry that ends it."""
+
 STRICT_HINT: Final = "!strict"
 """A field of the hints that a run under the strict replay rules writes."""
 
@@ -171,7 +177,8 @@ class Handover(NamedTuple):
 
     `open_effects` are older side effects that were begun but never ended. `wait_key` identifies the
     wait that suspended the task, if it has no recorded outcome yet. `wait_deadline_ms` is that
-    wait's deadline in cluster time, or 0 if it has none.
+    wait's deadline in cluster time, or 0 if it has none. `locks` pairs each `ctx.lock` block that
+    holds its lock with its fencing token, and each one that waits with 0.
     """
 
     worker: str
@@ -183,6 +190,7 @@ class Handover(NamedTuple):
     open_effects: tuple[JournalEntry, ...]
     wait_key: str = ""
     wait_deadline_ms: int = 0
+    locks: tuple[tuple[int, int], ...] = ()
 
 
 class RunChange(NamedTuple):

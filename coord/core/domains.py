@@ -35,6 +35,7 @@ from coord.core.locks.commands import LOCKS
 from coord.core.mailboxes.domain import MAILBOXES
 from coord.core.registry import Registry
 from coord.core.reserves import RESERVES
+from coord.core.run_locks.commands import RUN_LOCKS
 from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
@@ -62,6 +63,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CACHE,
     CHILDREN,
     BOARDS,
+    RUN_LOCKS,
     BULK,
     DEPLOYMENTS,
     TASK_TYPES,

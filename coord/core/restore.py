@@ -1,8 +1,8 @@
 """What the first log entries of a restored cluster do, whatever they contain.
 
 The old cluster issued revisions, and so ids and fencing tokens, after the backup. The first entry
-moves the revision past all of them. Then the old sessions and leases on keys end, a bounded number
-in each entry. Nodes serve no calls until that is done (`Context.restoring`)."""
+moves the revision past all of them. Then the old sessions, leases on keys and locks of runs end, a
+bounded number in each entry. Nodes serve no calls until that is done (`Context.restoring`)."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ from coord.core.cluster.hold import (
     note_first_revision,
     restore_step,
     restored_from,
+    revision_after_restore,
     set_restore_step,
 )
 from coord.core.kv.lease_commands import expire_lease
+from coord.core.locks.of_runs import end_restored_blocks
 from coord.core.sessions.liveness import end_session
 from coord.core.sessions.state import SessionEnd
 from coord.core.state import State
@@ -59,7 +61,8 @@ def continue_restore(state: State) -> None:
     while ctx.expiries_left and len(leases):
         ctx.expiries_left -= 1
         expire_lease(ctx, state.kv, next(iter(leases)))
-    if not len(tables.sessions) and not len(leases):
+    has_ended_blocks = end_restored_blocks(ctx, state.lock_tables, revision_after_restore(settings))
+    if has_ended_blocks and not len(tables.sessions) and not len(leases):
         set_restore_step(ctx, settings, None)
 
 

@@ -232,7 +232,7 @@ class RetryChildResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., retried: bool = ...) -> None: ...
 
 class Handover(_message.Message):
-    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")
+    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms", "locks")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +242,7 @@ class Handover(_message.Message):
     OPEN_EFFECTS_FIELD_NUMBER: _ClassVar[int]
     WAIT_KEY_FIELD_NUMBER: _ClassVar[int]
     WAIT_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
+    LOCKS_FIELD_NUMBER: _ClassVar[int]
     worker: str
     attempt: int
     reason: str
@@ -251,7 +252,16 @@ class Handover(_message.Message):
     open_effects: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     wait_key: str
     wait_deadline_ms: int
-    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ...) -> None: ...
+    locks: _containers.RepeatedCompositeFieldContainer[LockBlock]
+    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ..., locks: _Optional[_Iterable[_Union[LockBlock, _Mapping]]] = ...) -> None: ...
+
+class LockBlock(_message.Message):
+    __slots__ = ("block", "fencing_token")
+    BLOCK_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    block: int
+    fencing_token: int
+    def __init__(self, block: _Optional[int] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class SealJournalsRequest(_message.Message):
     __slots__ = ("header", "serials")

@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import journal_pb2 as _journal_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -311,3 +312,43 @@ class ExplainLockResponse(_message.Message):
     cycle: _containers.RepeatedCompositeFieldContainer[WaitLink]
     incomplete: bool
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., cycle: _Optional[_Iterable[_Union[WaitLink, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
+
+class EnterLockRequest(_message.Message):
+    __slots__ = ("header", "call", "name", "shared", "wait_ms")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    call: _journal_pb2.JournalCall
+    name: str
+    shared: bool
+    wait_ms: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., shared: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class EnterLockResponse(_message.Message):
+    __slots__ = ("header", "recorded")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RECORDED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    recorded: _journal_pb2.JournalEntry
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
+
+class ExitLockRequest(_message.Message):
+    __slots__ = ("header", "call", "block")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    BLOCK_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    call: _journal_pb2.JournalCall
+    block: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., block: _Optional[int] = ...) -> None: ...
+
+class ExitLockResponse(_message.Message):
+    __slots__ = ("header", "recorded")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RECORDED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    recorded: _journal_pb2.JournalEntry
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...

@@ -89,6 +89,16 @@ class LocksStub(object):
                 request_serializer=coord_dot_v1_dot_lock__pb2.ExplainLockRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_lock__pb2.ExplainLockResponse.FromString,
                 _registered_method=True)
+        self.Enter = channel.unary_unary(
+                '/coord.v1.Locks/Enter',
+                request_serializer=coord_dot_v1_dot_lock__pb2.EnterLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.EnterLockResponse.FromString,
+                _registered_method=True)
+        self.Exit = channel.unary_unary(
+                '/coord.v1.Locks/Exit',
+                request_serializer=coord_dot_v1_dot_lock__pb2.ExitLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.ExitLockResponse.FromString,
+                _registered_method=True)
 
 
 class LocksServicer(object):
@@ -169,6 +179,23 @@ class LocksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Enter(self, request, context):
+        """Requests a lock that belongs to a task, which the caller must hold, and begins a block. The
+        entry's detail has the number of the `block`. Its outcome is JSON: a `fencing_token`, or
+        `refused` ("timeout" or "deadlock") with a `message`, or neither if the block is queued. The
+        signal that the entry names then brings one of the two. Each claim renews the token.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Exit(self, request, context):
+        """Ends a block: releases its lock, or leaves the queue. The caller must hold the task.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -226,6 +253,16 @@ def add_LocksServicer_to_server(servicer, server):
                     servicer.Explain,
                     request_deserializer=coord_dot_v1_dot_lock__pb2.ExplainLockRequest.FromString,
                     response_serializer=coord_dot_v1_dot_lock__pb2.ExplainLockResponse.SerializeToString,
+            ),
+            'Enter': grpc.unary_unary_rpc_method_handler(
+                    servicer.Enter,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.EnterLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.EnterLockResponse.SerializeToString,
+            ),
+            'Exit': grpc.unary_unary_rpc_method_handler(
+                    servicer.Exit,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.ExitLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.ExitLockResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -525,6 +562,60 @@ class Locks(object):
             '/coord.v1.Locks/Explain',
             coord_dot_v1_dot_lock__pb2.ExplainLockRequest.SerializeToString,
             coord_dot_v1_dot_lock__pb2.ExplainLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Enter(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Enter',
+            coord_dot_v1_dot_lock__pb2.EnterLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.EnterLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Exit(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Exit',
+            coord_dot_v1_dot_lock__pb2.ExitLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.ExitLockResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -343,7 +343,7 @@ FOLDER_ORDER = {
     "coord.core": (
         *("erasure", "events"),
         *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
-        *("costs", "mailboxes", "schedules", "boards", "children", "cache"),
+        *("costs", "mailboxes", "schedules", "run_locks", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),
     ),

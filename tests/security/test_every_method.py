@@ -67,6 +67,8 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Locks/List": ("reader", {}),
     "coord.v1.Locks/Join": ("worker", {"name": "l", "permits": 1}),
     "coord.v1.Locks/Leave": ("worker", {"name": "l"}),
+    "coord.v1.Locks/Enter": ("worker", {"call": {**TASK, "key": "k"}, "name": "l"}),
+    "coord.v1.Locks/Exit": ("worker", {"call": {**TASK, "key": "k"}, "block": 1}),
     "coord.v1.Locks/SetValue": ("worker", {"name": "l", "fencing_token": 1}),
     "coord.v1.Locks/Observe": ("reader", {"name": "l"}),
     "coord.v1.Locks/Explain": ("reader", {"name": "l"}),

@@ -53,6 +53,7 @@ from coord.core.locks.commands import (
 from coord.core.mailboxes.receiving import OpenMailbox, ReceiveMessage, ReturnMessage
 from coord.core.mailboxes.sending import ReplyToRequest, SendMessage
 from coord.core.mailboxes.settings import SetAgent, SetMember
+from coord.core.run_locks.commands import EnterLock, ExitLock
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.overrides import SetKeyBudget
@@ -846,6 +847,16 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.WITHDRAW_APPROVAL: (
         wait_pb2.WithdrawApprovalRequest(header=HEADER, call=_MAIL_CALL._asdict(), reopen=True),
         WithdrawApproval(True, _MAIL_CALL),
+    ),
+    K.ENTER_LOCK: (
+        lock_pb2.EnterLockRequest(
+            header=HEADER, call=_MAIL_CALL._asdict(), name="l", shared=True, wait_ms=5
+        ),
+        EnterLock("l", True, 5, _MAIL_CALL),
+    ),
+    K.EXIT_LOCK: (
+        lock_pb2.ExitLockRequest(header=HEADER, call=_MAIL_CALL._asdict(), block=7),
+        ExitLock(7, _MAIL_CALL),
     ),
     K.DECIDE_APPROVAL: (
         wait_pb2.DecideApprovalRequest(

@@ -221,6 +221,8 @@ def holder_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Journal/Write", {"items": [{**held, "key": "pay", "state": not_done}]}),
         ("Waits/RequestApproval", {"call": {**held, "key": "a"}, "name": "n"}),
         ("Waits/WithdrawApproval", {"call": {**held, "key": "a"}}),
+        ("Locks/Enter", {"call": {**held, "key": "l"}, "name": "post"}),
+        ("Locks/Exit", {"call": {**held, "key": "l"}, "block": 1}),
         ("Journal/RetryChild", {**held, "child_id": k.parked}),
         ("Waits/Suspend", {**held, "key": "k", "timeout_ms": 10_000}),
         ("Scheduling/TakeLimit", {**held, "name": "money", "use": 2, "cost": 1}),

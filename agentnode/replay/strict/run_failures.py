@@ -31,9 +31,10 @@ from agentnode.replay.strict.run_state import RunState
 
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (
-    "The failure of {call} is final, because the handler made another durable call after it, so a"
-    " retry would only replay it. To try the step again before the handler sees a failure, put it"
-    " in `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
+    "The failure of {call} is final, because the handler made another durable call or released"
+    " a lock after it, so a retry would only replay it. To try the step again before the handler"
+    " sees a failure, put it in"
+    " `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
     " `coord task retry {task} --from STEP`."
 )
 
@@ -46,6 +47,12 @@ class FailureRules(RunState):
                 self._failure_of(visit).error = error
             if visit.call.kind is Kind.EFFECT:
                 self._effect_keys.ended(visit.call, error)
+
+    def make_final(self, slots: Sequence[Slot]) -> None:
+        with self._lock:
+            for slot in slots:
+                if (failure := self._answers.unanswered.get(slot)) is not None:
+                    self._answers.settle(failure)
 
     def _failure_of(self, visit: Visit) -> Failure:
         inside = "" if visit.call.kind is Kind.WAIT else visit.origin.inside

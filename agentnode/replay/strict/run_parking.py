@@ -116,6 +116,9 @@ class ParkingRules(RunState):
         past = self.gate.past
         if self.change is None or self.gate.has_continued or self.services.hold is not None:
             return None
+        first = self.change.first
+        if self.change.difference is None and first is not None and first.call is not None:
+            return None  # the record was reached
         has_children = any(is_follow_up(one.address.identity) for one in past.repeats)
         is_at_top = self.change.first in past.records.get("", ())
         may_begin = bool(self._repeating) and is_at_top and not has_children

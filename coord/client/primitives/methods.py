@@ -19,3 +19,5 @@ OBSERVE_LOCK = ClientMethod(
 )
 AWAIT_LOSS = ClientMethod(_SERVICE + "AwaitLoss", pb.AwaitLossRequest, pb.AwaitLossResponse)
 EXPLAIN_LOCK = ClientMethod(_SERVICE + "Explain", pb.ExplainLockRequest, pb.ExplainLockResponse)
+ENTER_LOCK = ClientMethod(_SERVICE + "Enter", pb.EnterLockRequest, pb.EnterLockResponse)
+EXIT_LOCK = ClientMethod(_SERVICE + "Exit", pb.ExitLockRequest, pb.ExitLockResponse)

@@ -255,6 +255,7 @@ def handover_from(message: journal_pb2.Handover) -> Handover:
         tuple(journal_entry(entry) for entry in message.open_effects),
         message.wait_key,
         message.wait_deadline_ms,
+        tuple((one.block, one.fencing_token) for one in message.locks),
     )
 
 

@@ -110,7 +110,8 @@ new level. The level never goes down.
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
     level 11  every reader of a result that was deleted with its queue fails;
-              a task that precedes its declaration gets options from arguments that are on disk
+              a task that precedes its declaration gets options from arguments that are on disk;
+              locks that belong to runs
 
 Levels up to 10 are released, so their rules must not change.
 

@@ -112,6 +112,7 @@ class Limits:
     max_replies_per_session: int = 4_096
     max_reply_bytes_per_session: int = 33_554_432
     max_waiters_per_lock: int = 10_000
+    max_task_locks: int = 256  # that one task holds or waits for concurrently (level 11)
     max_holders: int = 4_096  # readers of a lock, permits of a semaphore, members of a group
     max_parties: int = 1_000  # of a barrier
     max_holder_value_bytes: int = 1_000  # of a leader or a member

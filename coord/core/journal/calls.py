@@ -62,6 +62,8 @@ def open_call(
     outcome: Value = b"",
     detail: str = "",
     state: int = _STEP,
+    *,
+    must_fit: bool = True,
 ) -> Task | Recorded | Rejected:
     """Return the task if the caller holds it and its journal has room for such an entry. Return the
     entry if the call was made before. `state` is that of a step, or of a wait that has ended."""
@@ -75,7 +77,8 @@ def open_call(
         number = (journal.steps if state == _STEP else journal.waits).get(call.key)
         if number is not None:
             return Recorded(number)
-    return check_room(ctx, tables, task, call.key + detail, outcome) or task
+    refused = check_room(ctx, tables, task, call.key + detail, outcome) if must_fit else None
+    return refused or task
 
 
 def record_call(

@@ -20,6 +20,7 @@ from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.approvals import requests_of
+from coord.core.journal.lock_entries import first_open_block
 from coord.core.journal.open_calls import OpenCalls, open_calls
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import (
@@ -59,6 +60,8 @@ _TEXTS: Final = {
     "workflow": "it belongs to workflow {0!a}; use `coord workflow fork` or `coord workflow retry`",
     "child": "a child that it called is still running, and only the original would get the result;"
     " wait for the child or cancel it",
+    "lock": "it was inside a ctx.lock block at that point, and the fork would continue without"
+    " the lock; fork after entry {0} to take the lock again",
     "request": "one of its requests has no reply yet, and only the original would get it; wait for"
     " the reply, or fork after entry {0} to send the request again",
 }
@@ -119,6 +122,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     if ctx.level >= _FORK_POINT_LEVEL:
         calls = open_calls(tables.tasks, source, entries, command.after)
     refused = _check(tables, source, len(entries), command)
+    refused = refused or _check_locks(source, entries[: command.after])
     refused = refused or _check_calls(tables, source, command.after, calls)
     refused = refused or check_upload(ctx, blobs, command.payload)
     refused = refused or _check_approvals(ctx, tables, source, command.after)
@@ -166,6 +170,11 @@ def _check(tables: JournalTables, source: Task, length: int, command: ForkTask) 
     if command.payload is None and not has_payload(tasks, source):
         return _refusal(source, "payload")
     return None
+
+
+def _check_locks(source: Task, copied: list[Entry]) -> Rejected | None:
+    request = first_open_block(copied)
+    return _refusal(source, "lock", str(request - 1)) if request else None
 
 
 def _check_calls(

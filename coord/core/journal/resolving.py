@@ -30,6 +30,7 @@ from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.domain import CommandSpec, Trim, under_way
+from coord.core.journal.lock_entries import block_begun_by
 from coord.core.journal.queries import journal_of, unsealing_us
 from coord.core.journal.state import (
     ENTRY_US,
@@ -44,6 +45,7 @@ from coord.core.journal.state import (
     check_room,
     set_outcome,
 )
+from coord.core.locks.of_runs import end_block
 from coord.core.state import State
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.attempts.leases import settle_task
@@ -325,6 +327,8 @@ def _discard_entry(
     ctx: Context, tables: JournalTables, task: Task, journal: Journal, number: int
 ) -> None:
     entry = tables.entries.edit((task.serial, number))
+    if block := block_begun_by(entry):
+        end_block(ctx, tables.tasks.locks, (task.serial, block))
     is_signal = entry.state in {_SIGNAL, _TAKEN}
     if is_signal:
         set_outcome(ctx, tables, task, entry, b"")

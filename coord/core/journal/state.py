@@ -29,6 +29,7 @@ from coord.core.journal.packing import (
     pack,
     unpack_all,
 )
+from coord.core.locks.of_runs import end_block
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.events import Change
 from coord.core.tasks.mail import MAILBOX
@@ -517,6 +518,8 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
 
 def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entry]:
     """Empty the journal of a task, and return its entries. They may be added again."""
+    for block in tables.tasks.locks.blocks.of(task.serial):
+        end_block(ctx, tables.tasks.locks, block)
     journal = tables.storage.indexes.get(task.serial) or tables.storage.unseal(task.serial)
     if journal is None:
         return []

@@ -67,6 +67,7 @@ from coord.core.locks.transitions import (
     fits,
     grant,
     held,
+    is_callers,
     is_live,
     leave_queue,
     pass_on,
@@ -143,6 +144,8 @@ def _settle_contender(
 def _settle(ctx: Context, tables: LockTables, name: Name, holder: str) -> None:
     """Bring up to date the lock that a contender names, and the contender's own share or wait."""
     settle_lock(ctx, tables, name)
+    if not ctx.session_id:
+        return
     own = grant_of(tables, name, ctx.session_id, holder)
     if own is not None and not is_live(ctx, tables, own):
         release(ctx, tables, own)
@@ -393,10 +396,8 @@ def _release(ctx: Context, tables: LockTables, command: ReleaseLock) -> Rejected
     if refused:
         return refused
     lock = held(tables, name, command.fencing_token)
-    if ctx.rules is not None and ctx.level >= 8:
-        session = tables.sessions.sessions[lock.session_id]
-        if not session.belongs_to(ctx.caller):
-            ctx.rules.record_managing(command)
+    if ctx.rules is not None and ctx.level >= 8 and not is_callers(ctx, tables, lock):
+        ctx.rules.record_managing(command)
     release(ctx, tables, lock)
     return Done(ctx.revision)
 

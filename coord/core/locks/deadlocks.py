@@ -1,4 +1,4 @@
-"""The search for a cycle of sessions that wait for each other.
+"""The search for a cycle of sessions or runs that wait for each other.
 
 A name leads to every name that one of its holders waits for, if its waiters cannot continue before
 that holder releases it. That is true for all holders of a lock, and otherwise for a sole holder.
@@ -6,11 +6,13 @@ The holders of a semaphore count if those that are deadlocked leave too few perm
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.names import Name
+from coord.core.locks.blocks import block_in
+from coord.core.locks.of_runs import waiter_of
 from coord.core.locks.state import (
     BARRIER,
     GROUP,
@@ -68,7 +70,7 @@ class _Search:
         self.seen.add(name)
         for blocker in self._blockers(name):
             self.path.append(blocker)
-            for awaited, _ in held_by(self.tables.sessions.sessions[blocker.session_id], LOCK_WAIT):
+            for awaited in _awaited_by(self.tables, blocker):
                 if not self._step():
                     break
                 if awaited == name:
@@ -119,8 +121,7 @@ class _Search:
             if head is not None and kind_of(name) == SEMAPHORE:
                 excess[name] = head.permits - head.limit
             for holder in self._holders(name):
-                session = self.tables.sessions.sessions[holder.session_id]
-                for awaited, _ in held_by(session, LOCK_WAIT):
+                for awaited in _awaited_by(self.tables, holder):
                     if not self._step():
                         return set()
                     if awaited != name:
@@ -133,6 +134,17 @@ class _Search:
             if not self._step():
                 return set()
         return _still_stuck(excess, waits, awaited_by)
+
+
+def _awaited_by(tables: LockTables, holder: Lock) -> Iterator[Name]:
+    """Yield the names that the session or the run of a holder waits for."""
+    if holder.session_id:
+        session = tables.sessions.sessions[holder.session_id]
+        yield from (name for name, _ in held_by(session, LOCK_WAIT))
+        return
+    for at in tables.blocks.of(block_in(holder.holder)[0]):
+        if waiter_of(tables, at, block := tables.blocks.rows[at]) is not None:
+            yield block.name
 
 
 def _still_stuck(

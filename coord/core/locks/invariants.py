@@ -38,9 +38,8 @@ def _check_locks(state: State) -> None:
     for name, lock in state.locks.items():
         invariant(name == lock.name and 0 < lock.token <= state.revision, "lock", lock)
         owner = state.sessions.get(lock.session_id)
-        invariant(
-            owner is not None and name in held_by(owner, LOCK), "owner of a lock is open", lock
-        )
+        known = owner is not None and name in held_by(owner, LOCK)
+        invariant(known or not lock.session_id, "owner of a lock is open", lock)
         armed = state.ctx.session_timers.deadline_of(LOCK_TIMER, name)
         invariant((armed or 0) == lock.expires_at_ms, "lock timer", (lock, armed))
         live = not lock.ttl_ms or lock.expires_at_ms > state.ctx.session_ms or state.ctx.behind
@@ -56,7 +55,8 @@ def _check_shares(state: State) -> None:
         invariant(share.token <= share.mod_revision <= state.revision, "share revisions", share)
         invariant(name not in state.locks, "an exclusive lock has no shares", share)
         owner = state.sessions.get(share.session_id)
-        invariant(owner is not None and ident in held_by(owner, SHARE), "sharer is open", share)
+        known = owner is not None and ident in held_by(owner, SHARE)
+        invariant(known or not share.session_id, "sharer is open", share)
         token = tables.sharing.get((name, share.session_id, share.holder))
         invariant(token == share.token, "a contender has one share", share)
         armed = ctx.session_timers.deadline_of(SHARE_TIMER, ident)
@@ -97,12 +97,12 @@ def _check_waiters(state: State) -> None:
         invariant(not owns, "the owner does not wait", waiter)
         session = state.sessions.get(waiter.session_id)
         known = session is not None and ident in held_by(session, LOCK_WAIT)
-        invariant(known, "session of a waiter is open", waiter)
+        invariant(known or not waiter.session_id, "session of a waiter is open", waiter)
         ticket = state.waiting.get((waiter.lock, *who))
         invariant(ticket == waiter.ticket, "a contender waits once", waiter)
         armed = state.ctx.session_timers.deadline_of(WAIT_TIMER, ident)
-        invariant(armed == waiter.leaves_at_ms, "waiter timer", (waiter, armed))
-        waits = state.ctx.behind or waiter.leaves_at_ms > state.ctx.session_ms
+        invariant((armed or 0) == waiter.leaves_at_ms, "waiter timer", (waiter, armed))
+        waits = state.ctx.behind or not 0 < waiter.leaves_at_ms <= state.ctx.session_ms
         invariant(waits, "wait is not over", waiter)
     invariant(len(state.waiting) == len(state.waiters), "every contender waits", state.waiting)
 

@@ -10,6 +10,7 @@ from coord.common.records import dataclass
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.locks.blocks import Blocks, block_in
 from coord.core.sessions.state import SessionTables
 
 LOCK_TIMER: Final = 2  # ident: lock name
@@ -53,7 +54,7 @@ class Lock:
     """An exclusive lock or a share. The record exists exactly while it is held."""
 
     name: Name
-    session_id: int
+    session_id: int  # 0: it belongs to a run; see `coord.core.locks.blocks`
     holder: str
     token: int  # the revision that granted it
     ttl_ms: int  # 0: ends with its session only
@@ -75,7 +76,7 @@ class Waiter:
     session_id: int
     holder: str
     ttl_ms: int
-    leaves_at_ms: int
+    leaves_at_ms: int  # 0: never
     permits: int = 0  # 0: waits for the exclusive lock
     limit: int = 0
     value: bytes = b""
@@ -121,6 +122,7 @@ class LockTables:
 
     __slots__ = (
         "admitting",
+        "blocks",
         "locks",
         "permits_used",
         "sessions",
@@ -143,6 +145,7 @@ class LockTables:
         self.shares: Table[tuple[Name, int], Lock] = Table(
             "lock_shares", encode_share, decode_share, place=340
         )
+        self.blocks = Blocks()  # `coord.core.run_locks` lists its tables
         # ---- derived
         self.sharing: dict[tuple[Name, int, str], int] = {}  # (name, session, holder) -> token
         self.permits_used: dict[Name, int] = {}  # never 0
@@ -155,6 +158,18 @@ class LockTables:
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
         return [self.locks, self.waiters, self.shares]
+
+    def hold(self, by: Lock | Waiter, kind: int, key: Any) -> None:
+        """Record that the session of a grant or a waiter, if it has one, holds this key."""
+        if by.session_id:
+            self.sessions.hold(by.session_id, kind, key)
+
+    def let_go(self, by: Lock | Waiter, kind: int, key: Any) -> None:
+        """Undo `hold`, or have the run that is the owner notified."""
+        if by.session_id:
+            self.sessions.let_go(by.session_id, kind, key)
+        else:
+            self.blocks.review(block_in(by.holder))
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> LockTables:

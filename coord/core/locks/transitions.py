@@ -10,6 +10,7 @@ The token is the revision of the grant, so the tokens of a name strictly increas
 
 from __future__ import annotations
 
+from dataclasses import replace
 from heapq import nsmallest
 from itertools import islice
 
@@ -23,6 +24,7 @@ from coord.core.base.refusal import (
     stale_token,
 )
 from coord.core.base.request import EventKind
+from coord.core.locks.blocks import block_in
 from coord.core.locks.state import (
     BARRIER,
     ELECTION,
@@ -57,14 +59,37 @@ def grant(ctx: Context, tables: LockTables, to: Waiter, generation: int = 0) -> 
         ctx.announce(LockEvent.HOLDERS_CHANGED, name)
     else:
         tables.locks.insert(name, lock)
-        tables.sessions.hold(lock.session_id, LOCK, name)
+        tables.hold(lock, LOCK, name)
     renew(ctx, lock)
+    _note_grant(tables, lock)
     return lock
+
+
+def _note_grant(tables: LockTables, lock: Lock) -> None:
+    tables.blocks.note_grant(lock.name, lock.token, shared=lock.permits > 0)
+    if not lock.session_id:
+        at = block_in(lock.holder)
+        tables.blocks.set_token(at, lock.token)
+        tables.blocks.review(at)
+
+
+def regrant(ctx: Context, tables: LockTables, lock: Lock) -> None:
+    """Give the grant of a run a new token."""
+    token = ctx.next_revision()
+    if lock.permits:
+        lock = replace(tables.shares.remove((lock.name, lock.token)), token=token)
+        lock.mod_revision = tables.sharing[lock.name, 0, lock.holder] = token
+        tables.shares.insert((lock.name, token), lock)
+        ctx.announce(LockEvent.HOLDERS_CHANGED, lock.name)
+    else:
+        lock = tables.locks.edit(lock.name)
+        lock.token = token
+    _note_grant(tables, lock)
 
 
 def _index_share(tables: LockTables, share: Lock) -> None:
     name = share.name
-    tables.sessions.hold(share.session_id, SHARE, (name, share.token))
+    tables.hold(share, SHARE, (name, share.token))
     tables.sharing[name, share.session_id, share.holder] = share.token
     tables.permits_used[name] = tables.permits_used.get(name, 0) + share.permits
     tables.value_bytes += len(share.value)
@@ -93,7 +118,7 @@ def renew(ctx: Context, lock: Lock) -> None:
 def is_live(ctx: Context, tables: LockTables, lock: Lock) -> bool:
     """Return whether neither the TTL nor the session of a grant has expired."""
     over = 0 < lock.expires_at_ms <= ctx.session_ms
-    return not over and is_open(ctx, tables.sessions, lock.session_id)
+    return not over and (not lock.session_id or is_open(ctx, tables.sessions, lock.session_id))
 
 
 def check_held(ctx: Context, tables: LockTables, name: Name, token: int) -> Rejected | None:
@@ -128,7 +153,7 @@ def end_share(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None
     """End the share (name, token)."""
     share = tables.shares.remove(ident)
     name = share.name
-    tables.sessions.let_go(share.session_id, SHARE, ident)
+    tables.let_go(share, SHARE, ident)
     del tables.sharing[name, share.session_id, share.holder]
     tables.permits_used[name] -= share.permits
     if not tables.permits_used[name]:
@@ -197,16 +222,20 @@ def _admit_next(ctx: Context, tables: LockTables, name: Name) -> int:
 
 def _may_use(ctx: Context, tables: LockTables, lock: Lock) -> bool:
     caller = ctx.caller
-    if caller is None:
+    if caller is None or is_callers(ctx, tables, lock):
         return True
-    session = tables.sessions.sessions[lock.session_id]
-    return session.belongs_to(caller) or caller.may(Verb.MANAGE, Thing.LOCK, public_name(lock.name))
+    return caller.may(Verb.MANAGE, Thing.LOCK, public_name(lock.name))
+
+
+def is_callers(ctx: Context, tables: LockTables, lock: Lock) -> bool:
+    """Return whether a grant belongs to a session of the caller."""
+    return lock.session_id > 0 and tables.sessions.sessions[lock.session_id].belongs_to(ctx.caller)
 
 
 def pass_on(ctx: Context, tables: LockTables, name: Name) -> None:
     """Take an exclusive lock from its owner, and pass it to the first waiter if that wants it
     exclusively."""
-    tables.sessions.let_go(tables.locks[name].session_id, LOCK, name)
+    tables.let_go(tables.locks[name], LOCK, name)
     ctx.next_revision()
     if ctx.level >= 8:
         ctx.emit(LockEvent.ENDED, str(tables.locks[name].token))
@@ -223,8 +252,9 @@ def pass_on(ctx: Context, tables: LockTables, name: Name) -> None:
     lock.holder = first.holder
     lock.ttl_ms = first.ttl_ms
     lock.token = ctx.next_revision()
-    tables.sessions.hold(first.session_id, LOCK, name)
+    tables.hold(first, LOCK, name)
     renew(ctx, lock)
+    _note_grant(tables, lock)
     ctx.emit_to(EventKind.LOCK_GRANTED, name, lock.token, lock.session_id, lock.holder)
 
 
@@ -248,19 +278,20 @@ def settle_token(ctx: Context, tables: LockTables, name: Name, token: int) -> No
         release(ctx, tables, share)
 
 
-def enter_queue(ctx: Context, tables: LockTables, waiter: Waiter, wait_ms: int) -> int:
-    """Add a contender to its queue, and return its ticket."""
+def enter_queue(ctx: Context, tables: LockTables, waiter: Waiter, wait_ms: int | None) -> int:
+    """Add a contender to its queue, and return its ticket. Only a run may wait indefinitely."""
     waiter.ticket = ctx.next_revision()
     tables.waiters.insert((waiter.lock, waiter.ticket), waiter)
     _index_waiter(tables, waiter)
-    set_leaving(ctx, waiter, wait_ms)
+    if wait_ms is not None:
+        set_leaving(ctx, waiter, wait_ms)
     review(ctx, tables, waiter.lock)
     return waiter.ticket
 
 
 def _index_waiter(tables: LockTables, waiter: Waiter) -> None:
     tables.waiting[waiter.lock, waiter.session_id, waiter.holder] = waiter.ticket
-    tables.sessions.hold(waiter.session_id, LOCK_WAIT, (waiter.lock, waiter.ticket))
+    tables.hold(waiter, LOCK_WAIT, (waiter.lock, waiter.ticket))
     tables.value_bytes += len(waiter.value)
     tables.waiters_by_kind[kind_of(waiter.lock)] += 1
 
@@ -280,6 +311,9 @@ def leave_queue(ctx: Context, tables: LockTables, name: Name, ticket: int) -> No
         EventKind.LOCK_WAIT_ENDED, name, waiter.session_id, waiter.session_id, waiter.holder
     )
     review(ctx, tables, name)
+    head = next(waiters_of(tables, name), None) if name in tables.blocks.latest else None
+    if head is not None and not head.session_id and head.ticket > ticket:
+        tables.blocks.review((block_in(head.holder)[0], 0))  # readers now wait for that run
 
 
 def end_wait(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None:
@@ -298,7 +332,7 @@ def _drop_waiter(ctx: Context, tables: LockTables, waiter: Waiter) -> None:
     ident = (waiter.lock, waiter.ticket)
     tables.waiters.remove(ident)
     del tables.waiting[waiter.lock, waiter.session_id, waiter.holder]
-    tables.sessions.let_go(waiter.session_id, LOCK_WAIT, ident)
+    tables.let_go(waiter, LOCK_WAIT, ident)
     tables.value_bytes -= len(waiter.value)
     tables.waiters_by_kind[kind_of(waiter.lock)] -= 1
     ctx.session_timers.disarm(WAIT_TIMER, ident)
@@ -307,20 +341,26 @@ def _drop_waiter(ctx: Context, tables: LockTables, waiter: Waiter) -> None:
 def rebuild(ctx: Context, tables: LockTables) -> None:
     """Rebuild the data that is derived from the rows of locks and waiters."""
     for lock in tables.locks.values():
-        known_session(tables.sessions, lock.session_id)
-        tables.sessions.hold(lock.session_id, LOCK, lock.name)
+        _check_owner(tables, lock)
+        tables.hold(lock, LOCK, lock.name)
         if lock.expires_at_ms:
             ctx.session_timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
     for ident, share in tables.shares.items():
-        known_session(tables.sessions, share.session_id)
+        _check_owner(tables, share)
         _index_share(tables, share)
         if share.expires_at_ms:
             ctx.session_timers.arm(SHARE_TIMER, ident, share.expires_at_ms)
     previous: Name | None = None
     for ident, waiter in tables.waiters.items():
-        known_session(tables.sessions, waiter.session_id)
+        _check_owner(tables, waiter)
         _index_waiter(tables, waiter)
-        ctx.session_timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
+        if waiter.leaves_at_ms:
+            ctx.session_timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
         if waiter.lock != previous:
             previous = waiter.lock
             review(ctx, tables, previous)
+
+
+def _check_owner(tables: LockTables, one: Lock | Waiter) -> None:
+    if one.session_id:
+        known_session(tables.sessions, one.session_id)

@@ -25,6 +25,7 @@ from coord.core.journal.state import (
     add_entry,
     remove_journal,
 )
+from coord.core.locks.blocks import LOCK_SIGNAL
 from coord.core.mailboxes.identity import origin_of_restart, state_detail
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt
@@ -45,7 +46,7 @@ _KEPT_IDS: Final = 100  # of consumed signals
 # Followed by a fencing token and the number of a wait's end: the handler did not see that signal.
 UNOBSERVED_KEY: Final = "signal not observed\x1funobserved;"
 # Signals for calls of the old run, which the new one cannot make again.
-_OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL)
+_OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL, LOCK_SIGNAL)
 
 
 def restart_task(

@@ -13,6 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
+from coord.core.locks.state import LockTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
@@ -77,6 +78,7 @@ class TaskTables:
         "input_sizes",
         "left_journals",
         "left_journals_size",
+        "locks",
         "mail",
         "namespace_quotas",
         "other_bytes",
@@ -102,7 +104,9 @@ class TaskTables:
         sessions: SessionTables,
         settings: Table[str, int],
         scheduling: SchedulingTables,
+        locks: LockTables,
     ) -> None:
+        self.locks = locks
         self.sessions = sessions
         self.scheduling = scheduling
         self.settings = settings  # of the cluster
@@ -195,4 +199,4 @@ class TaskTables:
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> TaskTables:
     """Tasks are held by sessions. How they are kept depends on a setting of the cluster."""
-    return TaskTables(parts["sessions"], parts["cluster"], parts["scheduling"])
+    return TaskTables(parts["sessions"], parts["cluster"], parts["scheduling"], parts["locks"])

@@ -12,6 +12,7 @@ from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.request import EventKind, labels_of
 from coord.core.base.sorted_keys import SortedKeys
+from coord.core.locks.of_runs import resume_blocks
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Holder, pins_of, tenants_of
 from coord.core.scheduling.backlog import NO_GATES
@@ -129,6 +130,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
         admission.start(ctx, tables.scheduling, queue.name, queue.ready, task.needs, holder)
         _look_behind_gang(ctx, queue, task.type, task.needs)
     arm(ctx, task)
+    if tables.locks.blocks.rows.size:
+        resume_blocks(ctx, tables.locks, task.serial)
     # One arrival becomes outdated and up to two go, so that no reader finds very many of them.
     drop_outdated_arrivals(tables, queue, 2)
     return token

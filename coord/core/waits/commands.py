@@ -46,6 +46,7 @@ from coord.core.journal.state import (
     check_room,
     set_outcome,
 )
+from coord.core.locks.blocks import RUN_LOCKS_LEVEL, number_in
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.reservations import refund_rates
@@ -297,6 +298,8 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
     for name, text in ("name", command.name), ("signal_id", command.signal_id):
         if ctx.level >= APPROVALS_LEVEL and approval_in(text):
             return errors.reserved_signal(name)
+        if ctx.level >= RUN_LOCKS_LEVEL and number_in(text):
+            return invalid(name, f"{name} {text!a} is reserved for ctx.lock: choose another")
     journals = tables.journals
     task = journals.tasks.task_here(ctx, addressed(journals.tasks, command))
     if task is None:
@@ -331,6 +334,8 @@ def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
     unread = 0 if signals is None else sum(map(len, signals.unread.values()))
     if signals is not None and unread >= limit and ctx.level >= CHILDREN_LEVEL:
         unread -= sum([1 for name in signals.unread if child_in_signal(name)])
+    if signals is not None and unread >= limit and ctx.level >= RUN_LOCKS_LEVEL:
+        unread -= sum([1 for name in signals.unread if number_in(name)])
     return limit_exceeded("unread_signals_of_one_task", limit) if unread >= limit else None
 
 

@@ -9,7 +9,9 @@ from google.protobuf.message import Message
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done
 from coord.core.fences import Fence, FencedTxn
+from coord.core.journal.calls import JournalCall, Recorded
 from coord.core.kv.transactions import KvTxnReply
+from coord.core.locks.blocks import RUN_LOCKS_LEVEL
 from coord.core.locks.commands import (
     AcquireLock,
     CancelLockWait,
@@ -22,9 +24,11 @@ from coord.core.locks.commands import (
 )
 from coord.core.locks.queries import LockInfo
 from coord.core.locks.state import Lock
+from coord.core.run_locks.commands import EnterLock, ExitLock
 from coord.node.codec import kv
 from coord.node.codec.lookup import Lookup, header_only
 from coord.node.codec.row import Counted, Kind, row_of
+from coord.node.codec.tasks.journal_entries import recorded_message
 from coord.pb import etcd_rpc_pb2, fence_pb2, lock_pb2
 
 
@@ -39,6 +43,8 @@ class LockKind(Kind):
     LEAVE_LOCK = 341
     SET_LOCK_VALUE = 342
     FENCED_TXN = 343
+    ENTER_LOCK = 344
+    EXIT_LOCK = 345
 
 
 K = LockKind
@@ -114,6 +120,26 @@ def _fenced_reply(command: FencedTxn, reply: KvTxnReply, lookup: Lookup) -> Mess
     return fence_pb2.FencedTxnResponse(txn=kv.txn_response(reply, header))
 
 
+def _call(m: lock_pb2.EnterLockRequest | lock_pb2.ExitLockRequest) -> JournalCall:
+    return JournalCall(m.call.task_id, m.call.fencing_token, m.call.key)
+
+
+def _enter(m: lock_pb2.EnterLockRequest) -> EnterLock:
+    return EnterLock(m.name, m.shared, m.wait_ms if m.HasField("wait_ms") else None, _call(m))
+
+
+def _entered(command: EnterLock, reply: Recorded, lookup: Lookup) -> Message:
+    return lock_pb2.EnterLockResponse(recorded=recorded_message(command.call, reply.number, lookup))
+
+
+def _exit(m: lock_pb2.ExitLockRequest) -> ExitLock:
+    return ExitLock(m.block, _call(m))
+
+
+def _exited(command: ExitLock, reply: Recorded, lookup: Lookup) -> Message:
+    return lock_pb2.ExitLockResponse(recorded=recorded_message(command.call, reply.number, lookup))
+
+
 ROWS: Final = (
     row_of(K.ACQUIRE_LOCK, AcquireLock, encode=_lock_reply),
     row_of(K.RELEASE_LOCK, ReleaseLock),
@@ -136,4 +162,6 @@ ROWS: Final = (
         level=8,
         counted=(Counted("fences", LIMITS.max_fences),),
     ),
+    row_of(K.ENTER_LOCK, EnterLock, _enter, _entered, level=RUN_LOCKS_LEVEL),
+    row_of(K.EXIT_LOCK, ExitLock, _exit, _exited, level=RUN_LOCKS_LEVEL),
 )

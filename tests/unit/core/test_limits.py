@@ -25,12 +25,14 @@ from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
 from coord.core.history.commands import EraseRuns
 from coord.core.history.state import history_tables
+from coord.core.journal.calls import JournalCall
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
 from coord.core.kv.lease_commands import GrantLease
 from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
+from coord.core.run_locks.commands import EnterLock
 from coord.core.schedules.commands import PutSchedule
 from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
@@ -420,6 +422,15 @@ def board_watches() -> None:
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
 
 
+def task_locks() -> None:
+    world = World("max_task_locks")
+    world.do(SubmitTasks([SPEC]))
+    ((task_id, token, _, _),) = world.do(CLAIM)[0].tasks
+    calls = [JournalCall(task_id, token, f"{number}") for number in range(SMALL + 1)]
+    asked = [EnterLock("l", False, None, call) for call in calls]
+    assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
+
+
 def abandoned_upload() -> None:
     world = World("upload_ttl_ms", 1_000)
     world.do(WriteBlob(0, 0, bytes(CHUNK_BYTES), last=False, name="blob"))
@@ -537,6 +548,7 @@ STATES: dict[str, Callable[[], None]] = {
     "min_referenced_bytes": referenced_bytes,
     "max_board_keys": board_keys,
     "max_board_watches": board_watches,
+    "max_task_locks": task_locks,
     "upload_ttl_ms": abandoned_upload,
     "min_quota_bytes": smallest_quota,
     "max_sessions": sessions,

@@ -27,9 +27,9 @@ from agentnode.replay.marks import (
 from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import split_key
 
-_CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
-# The calls that follow up on a child, a request, an approval or a watch.
-_FOLLOW_UP: Final = re.compile(r"wait (child \S+ \w+ \d+$|\$(reply|approval):|board\.watch )")
+_CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:", "$lock:")
+# The calls that follow up on a child, a request, an approval, a lock or a watch.
+_FOLLOW_UP: Final = re.compile(r"wait (child \S+ \w+ \d+$|\$(reply|approval|lock):|board\.watch )")
 _NO_CALLS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN, JournalState.EFFECT_NOT_DONE)
 EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
 WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)

@@ -19,7 +19,7 @@ from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.history import History
 from agentnode.replay.marks import marks_in
 from agentnode.replay.slots import Address, Note
-from coord.client.journal_types import SKIPPED_DECISION
+from coord.client.journal_types import LOCK_SIGNAL, SKIPPED_DECISION
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.
 _FOLLOW_UP: Final = re.compile(
@@ -174,6 +174,8 @@ def _rerun(first: Fact, past: Past, history: History) -> dict[str, Any]:
     """Return what a rerun from a position discards, and the commitments that it passes."""
     taken = {slot.scope for slot in history.slots.values() if slot.taken and not slot.failure}
     taken.discard(first.slot.scope)
+    if first.entry.signal.startswith(LOCK_SIGNAL):  # what was read under the lock is out of date
+        taken.clear()
     about, start = past.calls, first.position
     repeated, passed = {call for call in past.pending if not _FOLLOW_UP.match(call)}, {}
     signals = {name for name, unread in history.signals.items() if unread}
@@ -206,10 +208,10 @@ def _rerun(first: Fact, past: Past, history: History) -> dict[str, Any]:
 
 
 def _is_decision(entry: JournalEntry, address: Address | None) -> bool:
-    """Return whether an entry is part of an approval, or of a wait that is not for a message."""
+    """Return whether an entry is part of an approval, a lock, or a wait for no message."""
     if entry.state in WAITS:
         return not entry.detail
     if address is None or entry.state is not JournalState.STEP:
         return False
     is_approval = not address.named and address.identity.startswith(APPROVAL)
-    return is_approval or address.kind is Kind.WAIT
+    return is_approval or address.kind is Kind.WAIT or entry.signal.startswith(LOCK_SIGNAL)

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from coord.client.journal_types import (
     ASIDE_KEY,
     CHILD_FOLLOW_UP,
+    LOCK_SIGNAL,
     PARKED_KEY,
     JournalEntry,
     JournalState,
@@ -52,8 +53,8 @@ class _Call(NamedTuple):
 
     @property
     def is_decision(self) -> bool:
-        """True for a part of an approval, or of a wait that is not for a message."""
-        if self.entry.signal.startswith(APPROVAL_SIGNAL):
+        """True for a part of an approval or a lock, or of a wait that is not for a message."""
+        if self.entry.signal.startswith((APPROVAL_SIGNAL, LOCK_SIGNAL)):
             return True
         is_for_cluster = self.entry.signal.startswith("$") or self.entry.detail
         return self.name.startswith("wait ") and not is_for_cluster

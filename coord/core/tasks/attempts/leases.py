@@ -185,9 +185,9 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
 def lose_held(ctx: Context, tables: TaskTables, serial: int, how: SessionEnd) -> None:
     """Handle the end of the holder's session."""
     if how is SessionEnd.RESTORED:
-        _take_back(ctx, tables, serial, _RESTORED)
+        take_back(ctx, tables, serial, _RESTORED)
     elif ctx.level >= _EMBEDDED_LEVEL and _is_loss_free(tables, tables.tasks[serial]):
-        _take_back(ctx, tables, serial, _EXITED)
+        take_back(ctx, tables, serial, _EXITED)
     else:
         _lose_lease(ctx, tables, serial, cause_of(how))
 
@@ -200,7 +200,7 @@ def _is_loss_free(tables: TaskTables, task: Task) -> bool:
     return _SCRIPT_LABEL in tables.sessions.sessions[task.lease.session_id].labels
 
 
-def _take_back(ctx: Context, tables: TaskTables, serial: int, reason: str) -> None:
+def take_back(ctx: Context, tables: TaskTables, serial: int, reason: str) -> None:
     """Return a task to its queue, as if its worker had released it. That uses up neither an
     attempt nor a lost lease."""
     task = tables.tasks.edit(serial)

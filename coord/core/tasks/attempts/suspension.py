@@ -47,6 +47,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     if ctx.level >= _STALE_PARKING_LEVEL:
         task.parked = False
     tables.mail.suspended(task)
+    if tables.locks.blocks.rows.size and not wait.ends_at_ms:
+        tables.locks.blocks.review((task.serial, 0))  # it may complete a deadlock
     enter(ctx, tables, queue, task)
     arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))

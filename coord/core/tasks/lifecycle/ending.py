@@ -1,8 +1,8 @@
 """The end of a task, and its purge.
 
 Other domains are notified in a fixed order: the cache, the run history, mailboxes, the line of its
-key, its workflow, its schedule, its family with the other copy of a hedge, and boards. `task` and
-`queue` come from `edit`."""
+key, its workflow, its schedule, its family with the other copy of a hedge, boards and locks. `task`
+and `queue` come from `edit`."""
 
 from __future__ import annotations
 
@@ -100,6 +100,7 @@ def enter_finished(
         _tell_family(ctx, tables, task)
     if tables.boards.watching:
         tables.boards.task_ended(task.serial)
+    tables.locks.blocks.task_ended(task.serial)
     ctx.emit(_TASK_FINISHED, task_id_of(task.serial))
     while not ctx.level and len(tables.finished) > ctx.limits.max_finished_tasks:
         forget(ctx, tables, next(iter(tables.finished)))
@@ -154,6 +155,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)
+    tables.locks.blocks.task_ended(serial)
     if task.state is not COMPLETED:
         tables.family.visit_children(JobKind.RELEASE, serial)
         tables.mail.hooks.purged(serial)

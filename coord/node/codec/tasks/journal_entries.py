@@ -8,6 +8,7 @@ from coord.core.base.values import Read, size_of
 from coord.core.journal.calls import JournalCall
 from coord.core.journal.queries import MAX_TAIL_BYTES, entry_of, handover, journal_of
 from coord.core.journal.state import Entry
+from coord.core.locks.of_runs import tokens_of
 from coord.core.state import State
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.node.codec.lookup import Lookup
@@ -69,6 +70,10 @@ def handover_message(
     return pb.Handover(
         wait_key=wait.key if wait else "",
         wait_deadline_ms=wait.ends_at_ms if wait else 0,
+        locks=[
+            pb.LockBlock(block=block, fencing_token=token)
+            for block, token in tokens_of(state.lock_tables, serial).items()
+        ],
         worker=found.last.worker,
         attempt=found.last.attempt,
         reason=found.reason,

@@ -12,6 +12,7 @@ from coord.core.domains import DOMAINS
 from coord.core.fences import FENCES
 from coord.core.kv.reads import KvRange
 from coord.core.locks.commands import LOCKS
+from coord.core.run_locks.commands import RUN_LOCKS
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.queues import RedriveQueue
 from coord.node.codec import cluster, locks
@@ -67,7 +68,7 @@ def test_kinds_cover_every_command_exactly_once() -> None:
 )
 def test_rows_that_do_not_fit_the_core_are_told(rows: tuple[KindRow, ...], said: str) -> None:
     with pytest.raises(KindError, match=said):
-        table_of([rows], [LOCKS, FENCES])
+        table_of([rows], [LOCKS, FENCES, RUN_LOCKS])
 
 
 def test_numbers_are_for_ever() -> None:
@@ -99,6 +100,8 @@ def test_numbers_are_for_ever() -> None:
         "JOIN_LOCK": 340,
         "LEAVE_LOCK": 341,
         "SET_LOCK_VALUE": 342,
+        "ENTER_LOCK": 344,
+        "EXIT_LOCK": 345,
         "FENCED_TXN": 343,
         "KV_PUT": 50,
         "KV_DELETE": 51,

@@ -64,6 +64,7 @@ UNDER_WAY = {
     CommandKind.ACQUIRE_LOCK,
     CommandKind.JOIN_LOCK,
     CommandKind.SET_LOCK_VALUE,
+    CommandKind.ENTER_LOCK,
     CommandKind.WRITE_JOURNAL,
     CommandKind.SIGNAL_TASK,
     CommandKind.SIGNAL_WORKFLOW,

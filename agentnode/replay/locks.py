@@ -1,0 +1,223 @@
+"""The blocks of `ctx.lock` in one execution of a handler.
+
+A request for a lock is a durable call, but its release is not: no rule of replay judges it, and it
+takes no turn. One rule covers a replay instead. **No new call runs inside a block that does not
+hold its lock**, whether the lock was lost or an earlier execution has released it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from agentnode.base.ports import CoordError, JournalEntry
+from agentnode.base.services import exposed
+from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.branches import Origin
+from agentnode.replay.journal import insist
+from agentnode.replay.run import Run
+from agentnode.replay.slots import Slot
+from coord.client.journal_types import HINT_MARK, UNLOCKED_HINT, JournalCall
+from coord.client.primitives.run_locks import exit_lock
+
+_REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
+_UNKNOWN: Final = "a removed block"
+_LOST: Final = (
+    "the run no longer holds lock {name!r} of entry {entry}, and another holder may have changed"
+    " what it read under it, so it cannot continue inside that block. Check what the block has done"
+    " so far. "
+)
+_RERUN: Final = (
+    "Then take the lock again and repeat the block's steps with `coord task resolve {task}"
+    " --rerun`, or cancel the task. --keep does not help"
+)
+_FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
+
+
+@dataclass(slots=True, eq=False)
+class Block:
+    """One `ctx.lock`, from its request until it has ended."""
+
+    name: str
+    thread: int = field(default_factory=threading.get_ident)
+    request: JournalEntry | None = None  # once the cluster has recorded it
+    number: int = 0  # what the cluster knows it by
+    is_entered: bool = False
+    has_ended: threading.Event = field(default_factory=threading.Event)
+    failures: list[Slot] = field(default_factory=list)  # of the calls inside it
+
+
+_around: ContextVar[tuple[Block, ...]] = ContextVar("locks", default=())
+_creating: Final = threading.Lock()
+
+
+class Locks:
+    """`begin`, `end`, `obstacle` and `note_failure` belong to the code in the block, in any thread.
+    The rest belongs to the event loop."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        left = run.held.claim.handover
+        self.tokens = {} if left is None else dict(left.locks)  # by block; 0 while it waits
+        self._unvisited = set(self.tokens)
+        self._open: dict[Block, None] = {}
+        self._deferred: list[Block] = []
+        self._releasing: set[asyncio.Task[None]] = set()
+
+    @classmethod
+    def of(cls, run: Run) -> Locks:
+        """Return the locks of a run, which has none until it needs them."""
+        with _creating:
+            if not isinstance(run.locks, Locks):
+                run.locks = cls(run)
+            return run.locks
+
+    # ---- blocks
+
+    def begin(self, name: str) -> Block:
+        block = Block(name)
+        self._open[block] = None
+        _around.set((*_around.get(), block))
+        return block
+
+    def requested(self, block: Block, request: JournalEntry, *, is_new: bool) -> None:
+        """Note the entry of a block's request."""
+        block.request, block.number = request, json.loads(request.detail)["block"]
+        self._unvisited.discard(block.number)
+        if is_new:
+            self.tokens.setdefault(block.number, 0)
+
+    def granted(self, block: Block, token: int) -> int:
+        """Note that the handler enters a block, and return its token. A claim may have renewed the
+        one that the journal has."""
+        block.is_entered = True
+        if block.number in self.tokens:
+            token = self.tokens[block.number] = max(token, self.tokens[block.number])
+        return token
+
+    def end(self, block: Block) -> None:
+        """Note that the handler has left a block. `release` must follow."""
+        block.has_ended.set()
+        self._open.pop(block, None)
+        _around.set(tuple(one for one in _around.get() if one is not block))
+
+    def note_failure(self, slot: Slot) -> None:
+        for block in self._around():
+            block.failures.append(slot)
+
+    def _around(self) -> list[Block]:
+        """The threads of a pool do not inherit context variables, so they count as inside the
+        blocks of the handler's own thread."""
+        own, handler = _around.get(), self._run.branches.thread
+        return [one for one in [*self._open] if one in own or one.thread == handler]
+
+    # ---- new calls
+
+    def obstacle(self, *, may_block: bool = False) -> Block | None:
+        """Return a block without its lock, because of which the caller may make no new call. A
+        pool's thread waits to see whether the handler's thread is only replaying such a block."""
+        released = self._run.history.unlocked
+        for block in [*self._open]:
+            is_held = block.number in self.tokens or not block.is_entered
+            if not is_held and block.number not in released:
+                return block
+        for block in self._around():
+            is_own = block in _around.get() or block.thread == threading.get_ident()
+            if block.number not in released or not (is_own or may_block):
+                continue
+            if is_own or not block.has_ended.wait(_REPLAY_S):
+                return block
+        return None
+
+    async def before_call(self, origin: Origin, obstacle: Block | None) -> None:
+        """Park the run, or release the locks that have waited for its next call."""
+        if obstacle is not None and (request := obstacle.request) is not None:
+            reason = (_LOST + (_RERUN if self._run.parks_on_change else _FORK)).format(
+                name=obstacle.name,
+                entry=request.number,
+                before=request.number - 1,
+                task=self._run.held.claim.task_id,
+            )
+            await self._run.refuse(origin, reason, request)
+        if self._run.error is None:
+            self.release_deferred()
+        await self.released()
+
+    @property
+    def has_releases(self) -> bool:
+        return bool(self._deferred or self._releasing)
+
+    # ---- releases
+
+    def release(self, block: Block, *, has_failed: bool) -> None:
+        """Release the lock of a block that has ended. After an exception that waits, because the
+        attempt may fail and its retry needs the lock. So it does in a replay that may yet park."""
+        run = self._run
+        if block.number in run.history.unlocked:
+            run.make_final(block.failures)
+        elif has_failed or not run.is_recording or run.is_behind():
+            self._deferred.append(block)
+        else:
+            self._release(block)
+
+    def release_deferred(self) -> None:
+        blocks, self._deferred = self._deferred, []
+        for block in blocks:
+            self._release(block)
+
+    async def before_waiting(self, *, suspends: bool) -> bool:
+        """Release what would hold up another branch, or stay locked during a suspension. That
+        includes blocks which the code no longer has. Return whether there was any."""
+        run = self._run
+        if not run.is_recording or run.error is not None:
+            return False
+        if suspends or not all(one.is_entered for one in [*self._open]):
+            self.release_deferred()
+        is_settled = not run.in_threads or not run.branches.has_threads
+        if suspends and self._unvisited and is_settled and not run.is_behind():
+            while self._unvisited:
+                self._send(_UNKNOWN, partial(int, self._unvisited.pop()))
+        return await self.released()
+
+    async def released(self) -> bool:
+        """Return when the cluster has answered all releases, and whether there were any."""
+        if not self._releasing:
+            return False
+        await asyncio.wait(self._releasing)
+        return True
+
+    def _release(self, block: Block) -> None:
+        self._run.make_final(block.failures)
+        self._send(block.name, lambda: block.number)
+
+    def _send(self, name: str, number: Callable[[], int]) -> None:
+        if self._run.services.hold is None:  # otherwise this is a dry run
+            task = self._run.journal.keep(self._exit(name, number))
+            self._releasing.add(task)
+            task.add_done_callback(self._releasing.discard)
+
+    async def _exit(self, name: str, number: Callable[[], int]) -> None:
+        """The number is read in the order of writes, because a block may have been cancelled while
+        its request was under way."""
+        run = self._run
+
+        async def request() -> JournalEntry | None:
+            if not (block := number()):
+                return None
+            self.tokens.pop(block, None)
+            call = JournalCall(*run.held.key, f"unlock {name}{HINT_MARK}{UNLOCKED_HINT}{block}")
+            send = partial(exit_lock, run.services.client()._core, call, block)
+            what = f"the release of lock {name!r}"
+            return await insist(run.held, partial(exposed, run.services, what, send))
+
+        try:
+            await run.journal.in_order(request)
+        except (TaskCancelledError, PermanentError):
+            pass  # the next holder releases it; a full journal refuses only a block without a lock
+        except CoordError as error:
+            run.mistakes.append(error)

@@ -1,0 +1,173 @@
+"""The rows of locks that belong to runs. A *block* is one `ctx.lock` of one task.
+
+A block contends for its lock like any client, with session 0 and a holder that names it. The
+methods here change only these tables, so they can be called in the middle of a transition.
+`coord.core.run_locks` has the commands, and does what is `due`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from enum import IntEnum
+from typing import Final
+
+from coord.common.records import NamedTuple, dataclass
+from coord.core.base.names import Name, name_in_row, name_row
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row, Table
+
+RUN_LOCKS_LEVEL: Final = 11
+LOCK_SIGNAL: Final = "$lock:"
+"""Followed by the number of a block, this signal says how its wait has ended. The entry of the
+block's request has the same name in its `signal` field."""
+
+BlockId = tuple[int, int]
+"""The serial of the task, and the revision of the block's request."""
+
+_ROW_BYTES: Final = 700
+
+
+class Stage(IntEnum):
+    """The numbers are stored."""
+
+    WAITING = 1  # the task has yet to be told how the wait ends
+    ENTERED = 2  # it was told that it has the lock, which it may have lost since
+    SET_ASIDE = 3  # it died or was cancelled while it waited, and waits again if it is retried
+
+
+@dataclass(slots=True)
+class Block:
+    """`token` is that of its last grant, or 0."""
+
+    name: Name
+    shared: bool
+    wait_ms: int | None
+    stage: int = int(Stage.WAITING)
+    token: int = 0
+
+
+class Latest(NamedTuple):
+    """The tokens of the latest grants of a lock for which there are blocks."""
+
+    of_any: int = 0
+    exclusive: int = 0
+
+
+def holder_of(at: BlockId) -> str:
+    """Return the holder under which a block contends."""
+    return f"t{at[0]}/{at[1]}"
+
+
+def block_in(holder: str) -> BlockId:
+    """Undo `holder_of`."""
+    serial, _, number = holder[1:].partition("/")
+    return int(serial), int(number)
+
+
+def number_in(signal: str) -> int:
+    """Return the number of the block that a signal is about, or 0."""
+    number = signal.removeprefix(LOCK_SIGNAL) if signal.startswith(LOCK_SIGNAL) else ""
+    return int(number) if number.isascii() and number.isdigit() else 0
+
+
+class Blocks:
+    """The blocks that have not ended. Those of a dead or cancelled task stay until it is purged."""
+
+    __slots__ = ("by_token", "counts", "due", "latest", "rows")
+
+    def __init__(self) -> None:
+        self.rows: Table[BlockId, Block] = Table("lock_blocks", _encode, _decode, place=1700)
+        self.latest: Table[Name, Latest] = Table(
+            "lock_latest", _encode_latest, _decode_latest, place=1701
+        )
+        # The blocks whose locks have changed. The number 0 stands for a change of the task.
+        self.due: Table[BlockId, bool] = Table(
+            "lock_blocks_due", _encode_due, _decode_due, place=1702
+        )
+        # ---- derived
+        self.counts: Counter[Name] = Counter()
+        self.by_token: SortedKeys[tuple[int, BlockId]] = SortedKeys()  # those that have one
+
+    @property
+    def size(self) -> int:
+        """The bytes that the rows take."""
+        return self.rows.size * _ROW_BYTES
+
+    def of(self, serial: int) -> list[BlockId]:
+        """Return the blocks of a task, oldest first."""
+        return list(self.rows.keys_between((serial, 0), (serial + 1, 0))) if self.rows.size else []
+
+    def count(self, serial: int) -> int:
+        return self.rows.rank((serial + 1, 0)) - self.rows.rank((serial, 0))
+
+    def add(self, at: BlockId, block: Block) -> None:
+        if block.name not in self.latest:
+            self.latest.insert(block.name, Latest())
+        self.rows.insert(at, block)
+        self.index(at, block)
+
+    def index(self, at: BlockId, block: Block) -> None:
+        """Enter a row into the derived data."""
+        self.counts[block.name] += 1
+        if block.token:
+            self.by_token.add((block.token, at))
+
+    def remove(self, at: BlockId) -> Block:
+        self.set_token(at, 0)
+        block = self.rows.remove(at)
+        self.counts[block.name] -= 1
+        if not self.counts[block.name]:
+            del self.counts[block.name]
+            self.latest.remove(block.name)
+        return block
+
+    def set_token(self, at: BlockId, token: int) -> None:
+        block = self.rows.edit(at)
+        if block.token:
+            self.by_token.remove((block.token, at))
+        block.token = token
+        if token:
+            self.by_token.add((token, at))
+
+    def note_grant(self, name: Name, token: int, *, shared: bool) -> None:
+        """Record a grant to any holder."""
+        if (latest := self.latest.get(name)) is not None:
+            self.latest.replace(name, Latest(token, latest.exclusive if shared else token))
+
+    def is_intact(self, block: Block) -> bool:
+        """Return whether the lock has had no holder since, whom the block would have excluded."""
+        latest = self.latest[block.name]
+        return (latest.exclusive if block.shared else latest.of_any) <= block.token
+
+    def review(self, at: BlockId) -> None:
+        """Make a block due."""
+        if at not in self.due:
+            self.due.insert(at, True)
+
+    def task_ended(self, serial: int) -> None:
+        """Have the locks of a task released, after it has finished or was purged."""
+        if self.rows.size and self.count(serial):
+            self.review((serial, 0))
+
+
+def _encode(at: BlockId, b: Block) -> Row:
+    return (*at, name_row(b.name), b.shared, b.wait_ms, b.stage, b.token)
+
+
+def _decode(row: GivenRow) -> tuple[BlockId, Block]:
+    return (row[0], row[1]), Block(name_in_row(row[2]), *row[3:])
+
+
+def _encode_latest(name: Name, latest: Latest) -> Row:
+    return (name_row(name), *latest)
+
+
+def _decode_latest(row: GivenRow) -> tuple[Name, Latest]:
+    return name_in_row(row[0]), Latest(row[1], row[2])
+
+
+def _encode_due(at: BlockId, _: bool) -> Row:
+    return at
+
+
+def _decode_due(row: GivenRow) -> tuple[BlockId, bool]:
+    return (row[0], row[1]), True

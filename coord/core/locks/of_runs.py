@@ -1,0 +1,119 @@
+"""How the blocks of runs take, keep and give up their locks. See `coord.core.locks.blocks`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.locks.blocks import Block, BlockId, Stage, holder_of
+from coord.core.locks.state import Lock, LockTables, Waiter, grant_of, waiter_count
+from coord.core.locks.transitions import (
+    enter_queue,
+    fits,
+    grant,
+    leave_queue,
+    regrant,
+    release,
+    review,
+    settle_lock,
+)
+
+_WAITING: Final = int(Stage.WAITING)
+_ENTERED: Final = int(Stage.ENTERED)
+_SET_ASIDE: Final = int(Stage.SET_ASIDE)
+
+
+def held_by_block(tables: LockTables, at: BlockId, block: Block) -> Lock | None:
+    """Return the grant of a block, if it has one."""
+    return grant_of(tables, block.name, 0, holder_of(at))
+
+
+def waiter_of(tables: LockTables, at: BlockId, block: Block) -> Waiter | None:
+    """Return the place of a block in the queue of its lock, if it has one."""
+    ticket = tables.waiting.get((block.name, 0, holder_of(at)))
+    return None if ticket is None else tables.waiters[block.name, ticket]
+
+
+def contender_of(at: BlockId, block: Block) -> Waiter:
+    return Waiter(block.name, 0, 0, holder_of(at), 0, 0, int(block.shared))
+
+
+def is_free(ctx: Context, tables: LockTables, contender: Waiter) -> bool:
+    """Return whether a newcomer gets its grant immediately."""
+    return fits(ctx, tables, contender) and not waiter_count(tables, contender.lock)
+
+
+def vacate(ctx: Context, tables: LockTables, at: BlockId, block: Block) -> None:
+    """Release the lock of a block, or take the block out of the queue."""
+    if (lock := held_by_block(tables, at, block)) is not None:
+        release(ctx, tables, lock)
+    elif (waiter := waiter_of(tables, at, block)) is not None:
+        leave_queue(ctx, tables, block.name, waiter.ticket)
+
+
+def end_block(ctx: Context, tables: LockTables, at: BlockId) -> None:
+    """Remove a block, if it exists."""
+    if at in tables.blocks.rows:
+        vacate(ctx, tables, at, tables.blocks.remove(at))
+
+
+def set_aside(ctx: Context, tables: LockTables, at: BlockId) -> None:
+    """Vacate a block whose task may be retried."""
+    block = tables.blocks.rows.edit(at)
+    vacate(ctx, tables, at, block)
+    if block.stage == _WAITING:
+        block.stage = _SET_ASIDE
+        tables.blocks.set_token(at, 0)
+
+
+def resume_blocks(ctx: Context, tables: LockTables, serial: int) -> None:
+    """Give new tokens to the blocks of a task that is claimed. One that has lost its lock gets it
+    back if it has missed nothing, and is removed otherwise."""
+    blocks = tables.blocks
+    for at in blocks.of(serial):
+        block = blocks.rows[at]
+        if block.stage == _SET_ASIDE:
+            blocks.rows.edit(at).stage = _WAITING
+            settle_lock(ctx, tables, block.name)
+            if is_free(ctx, tables, contender := contender_of(at, block)):
+                grant(ctx, tables, contender)
+            else:
+                enter_queue(ctx, tables, contender, block.wait_ms)
+        elif block.token and (lock := held_by_block(tables, at, block)) is not None:
+            regrant(ctx, tables, lock)
+        elif block.stage == _ENTERED:
+            if blocks.is_intact(block) and fits(ctx, tables, contender := contender_of(at, block)):
+                grant(ctx, tables, contender)
+                review(ctx, tables, block.name)
+            else:
+                blocks.remove(at)
+
+
+def tokens_of(tables: LockTables, serial: int) -> dict[int, int]:
+    """Return the fencing tokens of a task's blocks by their numbers, with 0 for those that wait."""
+    tokens = {}
+    for at in tables.blocks.of(serial):
+        block = tables.blocks.rows[at]
+        if (lock := held_by_block(tables, at, block)) is not None:
+            tokens[at[1]] = lock.token
+        elif block.stage != _ENTERED:
+            tokens[at[1]] = 0
+    return tokens
+
+
+def end_restored_blocks(ctx: Context, tables: LockTables, first_revision: int) -> bool:
+    """End the blocks that had their locks before a restore, because the lost history may include
+    other holders. Return False if the budget of this entry has not been enough."""
+    by_token = tables.blocks.by_token
+    while len(by_token) and by_token.first()[0] < first_revision:
+        if not ctx.expiries_left:
+            return False
+        ctx.expiries_left -= 1
+        at = by_token.first()[1]
+        if tables.blocks.rows[at].stage == _ENTERED:
+            end_block(ctx, tables, at)
+        elif (lock := held_by_block(tables, at, tables.blocks.rows[at])) is not None:
+            regrant(ctx, tables, lock)  # its task has read nothing yet
+        else:
+            tables.blocks.set_token(at, 0)
+    return True

@@ -1,0 +1,1 @@
+"""Locks that belong to runs: `ctx.lock`."""

@@ -1,0 +1,87 @@
+"""What follows when the lock of a block or the state of its task has changed.
+
+It is done right after the request that caused it, within the expiry budget of the entry, and later
+entries do the rest. Each job looks at the present state, so its delay does not matter."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.children.jobs import signal_parent
+from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, Stage
+from coord.core.locks.of_runs import end_block, held_by_block, set_aside, waiter_of
+from coord.core.locks.transitions import admit
+from coord.core.run_locks import outcomes
+from coord.core.run_locks.deadlocks import Search
+from coord.core.run_locks.state import RunLockTables
+from coord.core.tasks.attempts.leases import take_back
+from coord.core.tasks.states import COMPLETED
+
+_RELEASED: Final = "one of its locks was released"  # stored, so it must not change
+_SEARCHED_PER_STEP: Final = 20
+
+
+def has_due(tables: RunLockTables) -> bool:
+    return tables.blocks.due.size > 0
+
+
+def follow(ctx: Context, tables: RunLockTables) -> None:
+    """Do what the last request has caused, with at most half of what is left of the budget."""
+    ctx.expiries_left -= do_due(ctx, tables, ctx.expiries_left // 2)
+
+
+def do_due(ctx: Context, tables: RunLockTables, max_steps: int) -> int:
+    """Do the next jobs, and return the number of steps. A job is never split."""
+    done = 0
+    while tables.blocks.due.size and done < max_steps:
+        at = tables.blocks.due.pop_first()[0]
+        done += 1
+        if not at[1]:
+            done += _review_task(ctx, tables, at[0])
+        elif at in tables.blocks.rows:
+            _review_block(ctx, tables, at)
+        if tables.locks.admitting:
+            done += admit(ctx, tables.locks, max_steps - done)
+    return min(done, max_steps)
+
+
+def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
+    block, task = tables.blocks.rows[at], tables.tasks.tasks.get(at[0])
+    if task is None or task.finished:
+        return
+    if block.stage == Stage.WAITING and block.token:
+        tables.blocks.rows.edit(at).stage = int(Stage.ENTERED)
+        _tell(ctx, tables, at, outcomes.granted(block.token))
+    elif block.stage == Stage.WAITING and waiter_of(tables.locks, at, block) is None:
+        _refuse(ctx, tables, at, outcomes.timed_out(tables.locks, block))
+    is_lost = block.stage == Stage.ENTERED and held_by_block(tables.locks, at, block) is None
+    if is_lost and task.lease is not None:  # its next claim decides whether it may continue
+        take_back(ctx, tables.tasks, at[0], _RELEASED)
+
+
+def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
+    """Release the locks of a task that has ended, or look for a deadlock behind one that waits."""
+    task = tables.tasks.tasks.get(serial)
+    if task is None or task.finished:
+        blocks = tables.blocks.of(serial)
+        for at in blocks:
+            if task is None or task.state is COMPLETED:
+                end_block(ctx, tables.locks, at)
+            else:
+                set_aside(ctx, tables.locks, at)
+        return len(blocks)
+    search = Search(ctx, tables)
+    if (found := search.victim(serial)) is not None:
+        _refuse(ctx, tables, found[0], outcomes.deadlocked(found[1]))
+        tables.blocks.review((serial, 0))  # it may be part of another cycle too
+    return search.steps // _SEARCHED_PER_STEP
+
+
+def _refuse(ctx: Context, tables: RunLockTables, at: BlockId, outcome: bytes) -> None:
+    end_block(ctx, tables.locks, at)
+    _tell(ctx, tables, at, outcome)
+
+
+def _tell(ctx: Context, tables: RunLockTables, at: BlockId, outcome: bytes) -> None:
+    signal_parent(ctx, tables.journals, at[0], f"{LOCK_SIGNAL}{at[1]}", outcome)
