@@ -15,6 +15,7 @@ from agentnode.replay.calls import Call, Kind
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.slots import Recorded
 from agentnode.replay.threads import BlockingCall
+from agentnode.replay.tries import Tries
 from agentnode.sdk.middleware.chain import Chain, blocking
 from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.scope import AttemptScope, MiddlewareFailed, current_scope
@@ -63,13 +64,13 @@ class WrappedCall(DurableCall):
         with _Around(self._scope, self._call, replay=True):
             return await super()._replay(recorded, read)
 
-    async def _invoke(self) -> Any:
+    async def _invoke(self, tries: Tries | None = None) -> Any:
         if self._call.kind is Kind.EFFECT:
-            value = await super()._invoke()
+            value = await super()._invoke(tries)
             self._scope.check_result(self._call)
             return value
         with _Around(self._scope, self._call):
-            return await super()._invoke()
+            return await super()._invoke(tries)
 
     async def _run_effect(self, repeatable: bool) -> Any:
         with _Around(self._scope, self._call):
@@ -90,13 +91,13 @@ class WrappedBlockingCall(BlockingCall):
         with _Around(self._scope, self._call, replay=True):
             return super()._replay(as_entry)
 
-    def _invoke(self) -> Any:
+    def _invoke(self, tries: Tries | None = None) -> Any:
         if self._call.kind is Kind.EFFECT:
-            value = super()._invoke()
+            value = super()._invoke(tries)
             self._scope.check_result(self._call)
             return value
         with _Around(self._scope, self._call):
-            return super()._invoke()
+            return super()._invoke(tries)
 
     def _run_effect(self, repeatable: bool) -> tuple[bytes, Any]:
         with _Around(self._scope, self._call):
