@@ -13,6 +13,7 @@ import typer
 from coord.cli.amounts import bound_ms
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.history.cost_csv import write_csv
+from coord.cli.history.repricing import parse_prices, repriced
 from coord.cli.history.views import note_gaps
 from coord.cli.output import Column, Format, Output, duration, note, pairs, utc_time
 from coord.cli.remote import Remote, remote
@@ -78,6 +79,15 @@ async def cost(
         str,
         typer.Option("--run", metavar="ID", help="Only this task or workflow, and its children."),
     ] = "",
+    price: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--price",
+            metavar="MODEL=IN,OUT",
+            help="Price all calls of a model at these dollars per million tokens, in this report"
+            " only; repeatable. Rates for cache reads and writes may follow.",
+        ),
+    ] = None,
     limit: Annotated[
         int | None,
         whole(
@@ -104,6 +114,7 @@ async def cost(
     limits use last 400 days, and other queries reach as far back as the history."""
     allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
     since_ms, until_ms = _period(since, until, month)
+    prices = parse_prices(price or [], by)
     async with cli.client() as client:
         report = await client.history.cost(
             by=by,
@@ -114,6 +125,7 @@ async def cost(
             until_unix_ms=until_ms,
             stale=allowed,
         )
+    report = repriced(report, prices)
     form = output or _Format(cli.out.form.value)
     limit = limit or (_TABLE_ROWS if form is _Format.TABLE else None)
     keys = list(dict.fromkeys([*report.groups, *(one.key for one in report.charges)]))

@@ -225,7 +225,8 @@ def caveats(report: CostReport) -> list[str]:
     if unpriced := report.total.unpriced_calls - unknown:
         texts.append(
             f"the total leaves out {unpriced:,} of {calls}, whose model, usage or price is unknown;"
-            " set prices with coord.integrations.usage.set_price"
+            " price these calls with 'coord cost --price MODEL=IN,OUT', and future ones with"
+            " coord.integrations.usage.set_price"
         )
     if report.from_history and not report.enabled:
         texts.append("the history is disabled; run 'coord history enable' to record calls")

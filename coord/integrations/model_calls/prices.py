@@ -65,7 +65,7 @@ def set_price(
     cache_write: float | None = None,
 ) -> None:
     """Set what this process records for a model, in US dollars per million tokens. Call it at the
-    top level of the module that declares your tasks.
+    top level of the module that declares your tasks. Earlier calls keep their recorded price.
 
     `model` is a name, or a pattern such as "llama-*"; the longest match wins. Cached tokens cost as
     much as other `input` unless they have their own prices."""

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from agentnode import Agent, Context, days, hours
+from coord.cli.exits import CommandError
 from coord.client import Charges, Client, CoordError, InvalidArgumentError, PermissionDeniedError
 from coord.integrations.usage import charge_usage, set_price
 from coord.node.history.costs import CostFilter, find_calls
@@ -381,12 +382,28 @@ async def test_the_command_and_the_page() -> None:
         assert ("$0.0100 + 1 unpriced" in printed, "\x1b" in printed) == (True, False)
         groups = json.loads(await shell.run("coord cost -o json"))["groups"]
         assert [one["usd"] for one in groups] == [0.01, None]
+        late = json.loads(await shell.run("coord cost -o json --price '<b>\x1b[2J=100,200,20'"))
+        assert [one["usd"] for one in (*late["groups"], late["total"])] == [0.076, 0.01, 0.086]
+        assert late["total"]["unpriced_calls"] == 0
 
         page = await user.get("cost")
         assert ("unpriced" in page.texts("td"), page.all("b")) == (True, [])
         (link,) = (await user.get("cost", key="tenant")).all("tbody")[0].all("a")
         assert (await user.get(link.attrs["href"])).texts("td")[:2] == [task_id, "$0.0100"]
         await user.get("cost", by="colour", status=400)
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        *((f"--price {one}", "must be MODEL=INPUT") for one in ("m", "m=1", "m=1,-1", "m=1,nan")),
+        ("--price m=1,2 --by queue", "needs --by model"),
+        ("--price typo=1,2", "no tokens in this report"),
+    ],
+)
+async def test_a_price_that_cannot_apply_is_refused(cluster, options: str, error: str) -> None:
+    with pytest.raises(CommandError, match=error):
+        await Shell(cluster.client.endpoints).run(f"coord cost {options}")
 
 
 @pytest.mark.long
