@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import http.client
 import urllib.request
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from coord.security.proxies import is_loopback
+
+USER_AGENT: Final = "coord"
+"""Some firewalls refuse the default user agents of HTTP libraries."""
 
 
 class _Proxies(urllib.request.ProxyHandler):
@@ -32,8 +35,10 @@ def download(url: str, max_bytes: int, timeout_s: float) -> bytes:
     """Return the first `max_bytes` at a URL. Raises OSError, which names the proxy if one was
     used."""
     proxies = _Proxies()
+    opener = urllib.request.build_opener(proxies)
+    opener.addheaders = [("User-Agent", USER_AGENT)]
     try:
-        with urllib.request.build_opener(proxies).open(url, timeout=timeout_s) as response:
+        with opener.open(url, timeout=timeout_s) as response:
             return bytes(response.read(max_bytes))
     except (OSError, ValueError, http.client.HTTPException) as error:
         route = f" (through {proxies.used}; to connect directly, add the host to no_proxy)"

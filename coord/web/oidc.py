@@ -22,11 +22,14 @@ from authlib.integrations.starlette_client import StarletteIntegration, Starlett
 from joserfc.errors import JoseError
 from joserfc.jws import extract_compact
 
+from coord.common import clock
+from coord.security.downloads import USER_AGENT
 from coord.security.proxies import is_loopback
 from coord.web.errors import HttpError, busy
 from coord.web.settings import OidcSettings, is_private_url
 
 _TIMEOUT_S: Final = 10.0
+_METADATA_TTL_S: Final = 60.0
 _MAX_IN_PROGRESS: Final = 32
 _MAX_CAUSE_CHARS: Final = 300
 _ENDPOINTS: Final = ("authorization_endpoint", "token_endpoint", "jwks_uri")
@@ -67,7 +70,11 @@ class Provider:
     def __init__(self, settings: OidcSettings) -> None:
         self._settings = settings
         self._in_progress = 0
+        self._cached: dict[str, Any] = {}
+        self._cached_at_s = 0.0
+        self._fetching = asyncio.Lock()
         self._http: dict[str, Any] = {
+            "headers": {"user-agent": USER_AGENT},
             "verify": ssl.create_default_context(),  # reads files, so it is created only once
             "trust_env": not is_loopback(urlsplit(settings.issuer).hostname or ""),
             "timeout": None,  # `_session` has one for all requests together
@@ -144,6 +151,13 @@ class Provider:
             raise HttpError(500, "INTERNAL", str(error)) from None
 
     async def _metadata(self) -> dict[str, Any]:
+        """Anyone can start a login, so the provider is not asked for each one."""
+        async with self._fetching:
+            if not self._cached or clock.now_s() - self._cached_at_s >= _METADATA_TTL_S:
+                self._cached, self._cached_at_s = await self._fetch_metadata(), clock.now_s()
+            return self._cached
+
+    async def _fetch_metadata(self) -> dict[str, Any]:
         issuer = self._settings.issuer
         async with httpx2.AsyncClient(**self._http) as http:
             response = await http.get(f"{issuer.rstrip('/')}/.well-known/openid-configuration")

@@ -167,6 +167,9 @@ async def test_an_outage_and_rotations_of_the_key_and_the_secret(
         await log_in(http)
         callback = await authorize(await start(http))
         await co.control(down=True)
+        await start(http)  # the provider's metadata is cached
+        assert "status 503. Try again later" in problem(await http.get(callback), 502)
+        monkeypatch.setattr("coord.web.oidc._METADATA_TTL_S", 0)
         for url in ("/login/start", callback):
             assert "status 503. Try again later" in problem(await http.get(url), 502)
         assert (await http.get("/queues")).status_code == 200

@@ -97,7 +97,7 @@ def issuer() -> Iterator[tuple[str, dict[str, Any], list[str]]]:
             asked.append(self.path)
             known = {"jwks_uri": f"http://127.0.0.1:{server.server_port}/keys"}
             body = json.dumps(known if "well-known" in self.path else keys).encode()
-            self.send_response(200)
+            self.send_response(403 if "Python" in self.headers["user-agent"] else 200)  # a firewall
             self.end_headers()
             self.wfile.write(body)
 
