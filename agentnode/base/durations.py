@@ -19,9 +19,18 @@ __all__ = [
 _SECOND_MS = 1_000
 
 
+class _Thousandths(int):
+    """A small number whose unit was spelled out."""
+
+
+def looks_like_a_count(share: Share) -> bool:
+    """Return whether a proportion was probably meant as a number of items."""
+    return type(share) is int and 0 < share < 10
+
+
 def permille(count: int) -> int:
     """Express `count` per 1,000 as a value for `tolerate`."""
-    return count
+    return _Thousandths(count) if looks_like_a_count(count) else count
 
 
 def seconds(count: float) -> int:

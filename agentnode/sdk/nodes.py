@@ -11,13 +11,14 @@ Nodes are placeholders without values, because the function runs before the work
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Generic, Literal, Self, TypeVar
 
 import pydantic
 
-from agentnode.base.durations import Duration, Share, to_ms, to_permille
+from agentnode.base.durations import Duration, Share, looks_like_a_count, to_ms, to_permille
 from agentnode.base.values import ValueType
 from agentnode.handler.draft import current, workflow_only
 from agentnode.sdk.computed import split_computed
@@ -40,6 +41,19 @@ _IGNORED: Final = {
     "not_before_unix_ms": "put a delay() before the node",
     "retention_ms": "results are kept as long as the run, so pass it to the workflow's start()",
 }
+
+
+def _tolerance(share: Share) -> int:
+    """Return `tolerate` in thousandths, rounded up so that 1/3 allows one failure in three."""
+    count = to_permille(share)
+    if isinstance(share, float):
+        return math.ceil(round(share * 1_000, 6))
+    if looks_like_a_count(share):
+        current().warn(
+            f"tolerate={share} means that {share / 10:g}% of the items may fail, not {share} of"
+            f" them: write a fraction such as 0.05, or permille({share}) if that is intended"
+        )
+    return count
 
 
 class Node(NodeBuilder, Generic[R]):
@@ -70,7 +84,7 @@ class Node(NodeBuilder, Generic[R]):
         """Run the node once per item of another node. `tolerate` also accepts a fraction below 1.
         See `NodeBuilder.map`."""
         return super().map(
-            items, window=window, tolerate=to_permille(tolerate), batch=batch, finish_all=finish_all
+            items, window=window, tolerate=_tolerance(tolerate), batch=batch, finish_all=finish_all
         )
 
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:

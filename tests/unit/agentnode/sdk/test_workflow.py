@@ -69,6 +69,27 @@ def nodes_of(function: Callable[..., Any]) -> dict[str, Any]:
     return dict(definition_data(agent.workflow()(function).definition.definition)["nodes"])
 
 
+def tolerated(share: float) -> int:
+    def pages() -> Any:
+        return read_page.map(["a", "b", "c"], tolerate=share)
+
+    pages.__name__ = f"pages_{type(share).__name__}_{round(share * 1e6)}"
+    return nodes_of(pages)["read_page"]["map"]["tolerate_permille"]
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(
+    ("share", "thousandths"), [(1 / 3, 334), (2 / 3, 667), (0.07, 70), (permille(1), 1), (50, 50)]
+)
+def test_a_tolerated_fraction_is_rounded_up(share: float, thousandths: int) -> None:
+    assert tolerated(share) == thousandths
+
+
+def test_a_tolerance_that_looks_like_a_count_gets_a_warning() -> None:
+    with pytest.warns(UserWarning, match=r"tolerate=1 means that 0\.1% of the items may fail"):
+        assert tolerated(1) == 1
+
+
 def test_a_function_and_a_file_have_one_digest() -> None:
     @agent.workflow(deadline=hours(2))
     def research(topic: str) -> Any:
