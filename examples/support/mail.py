@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from email.message import EmailMessage
+from email.utils import formatdate
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -24,6 +25,7 @@ def send(subject: str, link: str, event_id: str) -> None:
     message = EmailMessage()
     message["From"], message["To"] = "desk@shop.example", "manager@shop.example"
     message["Subject"], message["Message-ID"] = subject, f"<{event_id}@shop.example>"
+    message["Date"] = formatdate()
     message.set_content(link)
     port = int(os.environ["SUPPORT_SMTP_PORT"])
     with smtplib.SMTP("127.0.0.1", port, local_hostname="localhost", timeout=_TIMEOUT_S) as smtp:

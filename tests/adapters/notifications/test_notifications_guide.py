@@ -3,6 +3,8 @@
 import email.policy
 import html
 import json
+import logging
+import ssl
 import threading
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -15,14 +17,17 @@ from tests.support.extras import needs_extra
 needs_extra("webhook-tests")
 
 from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import AuthResult
 from standardwebhooks import Webhook
 
 from agentnode import PermanentError, approve
 from coord.client import Budget
+from coord.security.authority import Authority
 from tests.support.dashboard import dashboard
 from tests.support.pages import Page
 from tests.support.ports import free_port
 from tests.support.queue_events import published
+from tests.web.test_server import write_pair
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +36,7 @@ HOSTILE = "<!channel> *a*&b=c =?utf-8?q?=0ABcc:_eve@example.com?=\u2028x"
 
 
 @pytest.fixture
-def inbox(monkeypatch):
+def inbox(monkeypatch, tmp_path):
     """What the servers have received. HTTP requests get the statuses in `failures` first."""
     found = SimpleNamespace(mails=[], slack=[], webhook=[], failures={"slack": [], "webhook": []})
 
@@ -51,7 +56,17 @@ def inbox(monkeypatch):
         def log_message(self, *arguments):
             pass
 
-    smtp = Controller(Mail(), "127.0.0.1", free_port(), server_hostname="localhost")
+    def log_in(server, session, envelope, mechanism, login):
+        found.logins.append(tuple(login))
+        return AuthResult(success=True)
+
+    found.logins, authority = [], Authority.create("mail")
+    write_pair(tmp_path, authority)
+    (tmp_path / "ca.crt").write_bytes(authority.pem)
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(tmp_path / "web.crt", tmp_path / "web.key")
+    options = {"server_hostname": "localhost", "tls_context": tls, "authenticator": log_in}
+    smtp = Controller(Mail(), "127.0.0.1", free_port(), **options)
     with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as http:
         threading.Thread(target=http.serve_forever, args=(0.01,), daemon=True).start()
         smtp.start()
@@ -62,6 +77,7 @@ def inbox(monkeypatch):
             "WEBHOOK_SECRET": SECRET,
             "DASHBOARD_URL": "/",
             "no_proxy": "*",
+            "SSL_CERT_FILE": str(tmp_path / "ca.crt"),
         }.items():
             monkeypatch.setenv(name, value)
         yield found
@@ -73,7 +89,11 @@ def link_in(mail):
     return mail[1].get_content().split()[-1]
 
 
-async def test_a_mailed_link_shows_the_approval_and_decides_nothing(inbox):
+async def test_a_mailed_link_shows_the_approval_and_decides_nothing(inbox, monkeypatch, caplog):
+    monkeypatch.setenv("SMTP_USER", "coord")
+    monkeypatch.setenv("SMTP_PASSWORD", "secret")
+    caplog.set_level(logging.NOTSET, "httpx")  # so that the guide's level is undone afterwards
+    caplog.set_level(logging.INFO)
     guide = Page("guides/notifications.md").module()
     async with dashboard() as d:
         d.cluster.work(guide.agent)
@@ -90,7 +110,9 @@ async def test_a_mailed_link_shows_the_approval_and_decides_nothing(inbox):
         await d.press(page, "Approve", decision="approve")
         assert await handle.result() == 4_200
         await d.cluster.advance(5)
-    assert len(inbox.mails) == 1
+    assert (len(inbox.mails), inbox.logins) == (1, [(b"coord", b"secret")])
+    assert mail[1]["Date"].datetime
+    assert "/slack" not in caplog.text
     kinds = [json.loads(body)["text"] for _, body in inbox.slack]
     assert kinds == ["approval.pending", "approval.decided"]
 
