@@ -63,6 +63,7 @@ def reach(
     endpoints: str, credentials: str | None, token: str, namespace: str
 ) -> tuple[Origin, str]:
     """Return where the credentials of the worker come from, and the nodes to ask."""
+    endpoints = endpoints.strip()
     asked = [one.strip() for one in endpoints.split(",") if one]
     try:
         origin = origin_of(credentials, token=token, namespace=namespace, endpoints=asked)

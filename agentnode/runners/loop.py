@@ -70,7 +70,7 @@ def guarded() -> Iterator[None]:
 
 def new_loop() -> GuardedLoop:
     """Return a new event loop for a worker: uvloop's, which takes less time, where there is one."""
-    if os.environ.get(VARIABLE) != "asyncio":
+    if os.environ.get(VARIABLE, "").strip() != "asyncio":
         with contextlib.suppress(ImportError):
             return _fast_loop()
     return PlainLoop()

@@ -69,7 +69,7 @@ def common_options(
     _version: Annotated[bool, version_of("coord")] = False,
 ) -> None:
     """Read the options before the command's name. The same options after its name override them."""
-    endpoints = endpoints or os.environ.get("COORD_ENDPOINTS")
+    endpoints = endpoints or os.environ.get("COORD_ENDPOINTS", "").strip() or None
     ctx.obj = Common(endpoints, output, timeout_ms, token, credentials, namespace)
 
 

@@ -86,7 +86,7 @@ def store_for_command(program: str, origin: Origin) -> str:
     use a cluster. The store stays available until the process exits. Raises StoreError."""
     if is_cluster_configured(origin):
         return ""
-    is_named = bool(os.environ.get(directories.VARIABLE))
+    is_named = bool(os.environ.get(directories.VARIABLE, "").strip())
     if not is_named and not holds_store(Path(directories.DEFAULT)):
         return ""
     directory = chosen_directory()

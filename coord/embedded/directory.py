@@ -32,8 +32,9 @@ def chosen_directory() -> Path:
     processes in COORD_ENDPOINTS."""
     if inherited := directory_of(os.environ.get("COORD_ENDPOINTS", "").strip()):
         return inherited
+    named = os.environ.get(VARIABLE, "").strip()
     try:
-        return Path(os.path.realpath(os.path.expanduser(os.environ.get(VARIABLE) or DEFAULT)))
+        return Path(os.path.realpath(os.path.expanduser(named or DEFAULT)))
     except FileNotFoundError:
         raise StoreError(
             "cannot locate the embedded store: the working directory was deleted; change to "

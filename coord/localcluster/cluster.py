@@ -42,7 +42,7 @@ POLL_SECONDS = 0.05
 
 def default_directory() -> Path:
     """Return the directory of the cluster that commands mean when they are given none."""
-    home = os.environ.get("XDG_STATE_HOME") or str(Path.home() / ".local" / "state")
+    home = os.environ.get("XDG_STATE_HOME", "").strip() or str(Path.home() / ".local" / "state")
     return Path(home) / "coord" / "cluster"
 
 

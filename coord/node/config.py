@@ -13,7 +13,15 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator, model_validator
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 from pydantic_settings import (
     BaseSettings,
     InitSettingsSource,
@@ -378,7 +386,18 @@ class ServerConfig(BaseSettings):
     ) -> tuple[PydanticBaseSettingsSource, ...]:
         """Return the sources in their order: flags, then the environment, then the file."""
         from_file = InitSettingsSource(settings_cls, dict(_file_values.get({})))
-        return (init_settings, env_settings, from_file)
+        # A file of variables that was saved on Windows leaves a carriage return in each value.
+        trimmed = {name: text for name, one in env_settings().items() if (text := one.strip())}
+        return (init_settings, InitSettingsSource(settings_cls, trimmed), from_file)
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _on_one_line(cls, value: Any, info: ValidationInfo) -> Any:
+        """A flag gets that carriage return too, if a script takes its value from a variable."""
+        is_text = isinstance(value, str | Path) and info.field_name != "members"
+        if is_text and re.search(r"[\r\n]", str(value)):
+            raise ValueError("a line break")
+        return value
 
     @field_validator("node_id", "cluster_id")
     @classmethod

@@ -102,7 +102,7 @@ def text_of(credentials: Credentials) -> str:
 
 def login_file(environment: Mapping[str, str] = os.environ) -> Path:
     """Return the file that `coord login` writes, and that is used if nothing else is given."""
-    config = environment.get("XDG_CONFIG_HOME", "")
+    config = environment.get("XDG_CONFIG_HOME", "").strip()
     return Path(config or Path.home() / ".config") / "coord" / "credentials.toml"
 
 

@@ -81,7 +81,7 @@ def _first_set(names: tuple[str, ...], environment: Mapping[str, str]) -> str:
 
 def _parse(url: str, variable: str) -> Proxy | None:
     """Return the proxy in a URL. Like gRPC, ignore one whose scheme is not http."""
-    parts = _URL.fullmatch(url)
+    parts = _URL.fullmatch(url.strip())
     place = _HOST.fullmatch(parts["address"]) if parts else None
     if parts is None or place is None:
         return None

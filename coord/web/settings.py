@@ -48,6 +48,8 @@ class OidcSettings:
                 "--oidc-issuer must be an https:// URL such as https://id.example.com, without "
                 "credentials, a query or /.well-known/openid-configuration"
             )
+        if not self.client_id.isprintable():
+            raise ValueError(f"--oidc-client-id must be one line of text, not {self.client_id!r}")
         self.read_secret()
 
     def read_secret(self) -> str:

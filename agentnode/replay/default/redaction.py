@@ -33,7 +33,9 @@ def with_secrets(parts: list[Any]) -> Any:
     for name, _ in parts[1::2]:
         if name not in os.environ:
             raise LookupError(f"the environment variable {name} is not set")
-    texts = (one if type(one) is str else _escaped(os.environ[one[0]], one[1]) for one in parts)
+    texts = (
+        one if type(one) is str else _escaped(os.environ[one[0]].strip(), one[1]) for one in parts
+    )
     return json.loads("".join(texts))
 
 

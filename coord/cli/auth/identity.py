@@ -156,6 +156,6 @@ async def _confirmed(address: str) -> str:
 
 def _warn_of_others(out: Path | None) -> None:
     """Say it when other credentials come before those that were just written."""
-    others = [name for name in SECRET_VARIABLES if os.environ.get(name)]
+    others = [name for name in SECRET_VARIABLES if os.environ.get(name, "").strip()]
     if others and out is None:
         note(f"{others[0]} is set and takes precedence: unset it to use this login")

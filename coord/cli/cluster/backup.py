@@ -27,6 +27,11 @@ from coord.storage.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifes
 
 app = group("backup", "Create, verify and restore backups.")
 
+
+def _key_path(text: str) -> Path:
+    return Path(text.strip())  # a variable from a Windows file ends with a carriage return
+
+
 Dest = Annotated[str, typer.Argument(metavar="DEST", help="A directory, or s3://BUCKET/PREFIX.")]
 KeyFile = Annotated[
     Path | None,
@@ -34,6 +39,7 @@ KeyFile = Annotated[
         "--key-file",
         metavar="FILE",
         envvar="COORD_BACKUP_KEY_FILE",
+        parser=_key_path,
         show_envvar=False,
         help="Encryption key from `coord backup keygen`. Default: COORD_BACKUP_KEY_FILE.",
     ),

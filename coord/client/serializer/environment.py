@@ -21,8 +21,10 @@ _MIN_CHARS: Final = 8
 
 
 def secret_variables() -> dict[str, str]:
-    """Return the values of the variables that hold secrets, by name."""
-    return {name: value for name, value in os.environ.items() if _is_secret(name, value)}
+    """Return the values of the variables that hold secrets, by name. They are trimmed, because a
+    program may trim them itself."""
+    trimmed = ((name, value.strip()) for name, value in os.environ.items())
+    return {name: value for name, value in trimmed if _is_secret(name, value)}
 
 
 def is_from_environment(value: object) -> bool:

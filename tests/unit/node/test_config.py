@@ -35,6 +35,21 @@ def test_flags_over_environment_over_file(tmp_path: Path, monkeypatch: pytest.Mo
     )
 
 
+def test_variables_from_a_windows_file_are_trimmed(monkeypatch: pytest.MonkeyPatch) -> None:
+    lines = {"DATA_DIR": "/d", "TLS_DIR": "/t ", "JWT_ISSUER": "https://id.test", "CLUSTER_ID": ""}
+    for name, value in lines.items():
+        monkeypatch.setenv(f"COORD_{name}", f"{value}\r")
+    config = load_config()
+    assert (config.data_dir, config.tls_dir) == (Path("/d"), Path("/t"))
+    assert (config.jwt_issuer, config.cluster_id) == ("https://id.test", "coord")
+
+
+@pytest.mark.parametrize("flag", [{"jwt_audience": "coord\r"}, {"data_dir": Path("/d\r")}])
+def test_a_flag_with_a_line_break_is_refused(flag: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError, match=rf"{next(iter(flag))}: found .*\\r"):
+        load_config({"data_dir": "/d", **flag})
+
+
 def test_addresses_come_from_the_list_of_members(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COORD_MEMBERS", MEMBERS)
     config = load_config({"data_dir": "/d", "node_id": "n2"})

@@ -61,6 +61,22 @@ async def test_a_secret_is_not_recorded_and_can_be_rotated(cluster, run, monkeyp
     assert await run.result() == f"Bearer {NEW}"
 
 
+async def test_a_secret_that_the_program_trims_is_not_recorded(cluster, run, monkeypatch):
+    async def body(ctx):
+        def log_in(headers):
+            headers["Authorization"] = f"Bearer {read_token().strip()}"
+
+        await ctx.step(log_in, headers := {})
+        await ctx.wait("approved")
+        return headers["Authorization"]
+
+    monkeypatch.setenv("SHOP_TOKEN", f"{OLD}\r")
+    await run.deploy(body)
+    assert b"0123456789" not in await stored(cluster, run.task)
+    await run.signal()
+    assert await run.result() == f"Bearer {OLD}"
+
+
 async def test_a_worker_without_the_variable_parks_the_run(run, monkeypatch):
     await run.deploy(changed_dict)
     monkeypatch.delenv("SHOP_TOKEN")
