@@ -17,6 +17,7 @@ from agentnode import (
     minutes,
 )
 from coord.client import InvalidArgumentError, LockNotAcquiredError, StaleFencingTokenError
+from coord.testing import crash_everywhere
 from tests.support.blobs import checked_state
 
 
@@ -155,6 +156,20 @@ async def test_it_is_held_through_a_wait_a_crash_and_a_failover(fleet, body):
     assert await fleet.holder() == first.task_id
     await fleet.go(first)
     assert (world.value, await fleet.holder()) == (2, None)
+
+
+@pytest.mark.slow
+async def test_a_crash_at_any_point_loses_no_update():
+    async def test(cluster):
+        world.__init__()
+        fleet = Fleet(cluster, strict=True)
+        task = fleet.task(add)
+        cluster.work(fleet.agent)
+        for handle in [await task.submit(), await task.submit()]:
+            await handle.result()
+        assert world.value == 2
+
+    assert await crash_everywhere(test) > 10
 
 
 async def test_runs_and_clients_share_one_queue(fleet):
@@ -301,6 +316,26 @@ async def test_a_replay_that_parks_keeps_it(fleet):
     await fleet.deploy(add)
     await fleet.run()
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 1)
+
+
+async def test_a_block_that_an_operator_has_skipped_is_released(cluster):
+    async def body(ctx):
+        async with ctx.lock("counter"):
+            await ctx.wait("go")
+        await ctx.wait("go")
+
+    async def edited(ctx):
+        await ctx.wait("go")
+        await ctx.wait("go")
+
+    fleet = Fleet(cluster, strict=True)
+    handle = await fleet.start(fleet.task(body))
+    await fleet.deploy(edited)
+    await fleet.go(handle)
+    assert (await fleet.states(handle), await fleet.holder()) == ("PARKED", handle.task_id)
+    await fleet.tasks.resolve(handle.task_id, keep=True)
+    await fleet.run()
+    assert (await fleet.states(handle), await fleet.holder()) == ("SUSPENDED", None)
 
 
 # ---- wait_ms
@@ -529,6 +564,22 @@ async def test_a_child_that_waits_for_the_lock_of_its_parent_fails(fleet, childr
 
     parent = await fleet.start(fleet.task(body, attempts=1))
     assert f"task {parent.task_id} waits for its child" in await fleet.why(parent)
+
+
+async def test_so_does_a_task_of_a_child_workflow(fleet):
+    @fleet.agent.task()
+    async def node(ctx: Context) -> None:
+        await add(ctx)
+
+    @fleet.agent.workflow()
+    def flow():
+        return node.node()
+
+    async def body(ctx):
+        async with ctx.lock("counter"):
+            await ctx.call(flow)
+
+    assert "deadlock: task" in await fleet.why(await fleet.start(fleet.task(body, attempts=1)))
 
 
 async def test_a_child_may_wait_for_a_parent_that_does_not_wait_for_it(fleet):
