@@ -1,6 +1,7 @@
 """The package: its own tests, its messages, and the guide's programs after `npm pack`."""
 
 import asyncio
+import graphlib
 import importlib
 import json
 import os
@@ -30,7 +31,7 @@ for (const file of files) {
   console.log(Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString("hex"));
 }
 """
-SLOW_FILES = "features", "handover", "mistakes", "retrying"
+SLOW_FILES = "features", "handover", "mistakes", "process", "retrying"
 
 
 def run(*command, cwd=SDK, **env):
@@ -68,6 +69,34 @@ def test_the_generated_messages_agree_with_the_proto_files():
             current |= definitions(FileDescriptorProto.FromString(source))
     assert len(generated) > 500
     assert not generated - current, "run `npm run generate` in clients/typescript"
+
+
+def test_no_modules_import_each_other():
+    imports = {
+        source.stem: re.findall(r'from "\./(\w+)\.js"', source.read_text())
+        for source in (SDK / "src").glob("*.ts")
+    }
+    assert "context" in imports["task"]
+    graphlib.TopologicalSorter(imports).prepare()  # raises CycleError
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("module_url", ["import.meta.url", "undefined"])
+def test_a_bundled_worker_names_the_remedy(tmp_path, module_url):
+    """A bundler leaves out keeper.js, and in CommonJS also the URL of the module."""
+    shutil.copytree(SDK / "dist", tmp_path / "dist", ignore=shutil.ignore_patterns("keeper.js"))
+    (tmp_path / "node_modules").symlink_to(SDK / "node_modules")
+    (tmp_path / "package.json").write_text('{"type": "module"}')
+    worker = tmp_path / "dist/worker.js"
+    worker.write_text(worker.read_text().replace("import.meta.url", module_url))
+    program = """
+    import { Client, Worker, task } from "./dist/index.js";
+    const tasks = [task({ name: "one" }, () => 1)];
+    const worker = new Worker(new Client({ endpoints: "localhost:1" }), { tasks });
+    await worker.run().catch((error) => console.log(error.message));
+    """
+    printed = run(NODE, "--input-type=module", "-e", program, cwd=tmp_path)
+    assert "Mark coord-sdk as external" in printed
 
 
 def test_the_lock_file_names_no_registry():

@@ -2,11 +2,12 @@
 
 import asyncio
 import json
+from dataclasses import replace
 
 import pytest
 
 from agentnode import Agent, Context, Debounce, key
-from coord.client import TaskFailedError, TaskState
+from coord.client import NotFoundError, TaskFailedError, TaskState
 from coord.web.dashboard.story.steps import steps_of
 from tests.support.typescript import needs_typescript
 from tests.support.waiting import eventually, once_accepted
@@ -184,3 +185,24 @@ async def test_a_run_follows_a_debounced_task(address, client, workers):
         workers.start(address)
         assert await result(client, await submit(client, workers, "direct", [a, b])) == [[2], 9]
     assert (await client.tasks.get(last)).state is TaskState.CANCELLED
+
+
+async def test_a_replaced_task_has_the_result_of_its_purged_successor(address, client, workers):
+    agent = Agent(queue=f"{workers.queue}-python")
+
+    @agent.task(debounce=Debounce(key("doc"), quiet_ms=100))
+    async def index(doc: str, edit: int) -> int:
+        return edit
+
+    async def until_purged(task_id):
+        with pytest.raises(NotFoundError):
+            await reach(client, task_id, lambda _: False)
+
+    workers.start(address)
+    async with agent.connect(address), agent.serve():
+        retentions = enumerate([600_000, 1, 1])
+        specs = [replace(index.spec("a", edit), retention_ms=ms) for edit, ms in retentions]
+        kept, purged, last = [one.task_id for one in await client.tasks.submit_many(specs)]
+        await asyncio.gather(until_purged(purged), until_purged(last))
+    assert (await client.tasks.get(kept)).state is TaskState.CANCELLED
+    assert await result(client, await submit(client, workers, "results", [kept, purged])) == [2, 2]

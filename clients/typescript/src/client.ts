@@ -1,13 +1,13 @@
 /** The client: submits tasks, and uses locks and keys. */
 
 import { upload } from "./blobs.js";
-import type { Context } from "./context.js";
+import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
 import { type Lock, acquire } from "./lock.js";
 import * as pb from "./protocol.js";
 import { Run } from "./run.js";
 import { Sessions } from "./session.js";
-import { type Task, type TaskOptions, submission } from "./task.js";
+import { type TaskOptions, submission } from "./submission.js";
 import { Transport } from "./transport.js";
 import { checkOptions } from "./values.js";
 

@@ -4,6 +4,7 @@ import * as grpc from "@grpc/grpc-js";
 import { type Access, certificateWith, fingerprintIn } from "./credentials.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
+import { proxyFor } from "./proxies.js";
 
 const TICK_MS = 250;
 const MAX_BATCH_BYTES = 1 << 20;
@@ -66,7 +67,12 @@ export class Connection {
     const credentials = tls
       ? grpc.credentials.createSsl(pem(ca), pem(tls.key), pem(tls.cert), { rejectUnauthorized: ca !== null })
       : grpc.credentials.createInsecure();
-    this.#channel = new grpc.Client(address, credentials, {
+    const proxy = proxyFor(address);
+    this.#channel = new grpc.Client(proxy?.address ?? address, credentials, {
+      "grpc.enable_http_proxy": 0,
+      // These are the options that grpc-js derives when it chooses a proxy itself.
+      ...(proxy && { "grpc.http_connect_target": `dns:${address}`, "grpc.default_authority": address }),
+      ...(proxy?.login ? { "grpc.http_connect_creds": proxy.login } : {}),
       "grpc.use_local_subchannel_pool": 1,
       "grpc.enable_retries": 0,
       "grpc.enable_channelz": 0,

@@ -5,18 +5,28 @@ import { checkSize, upload } from "./blobs.js";
 import { ApprovalRejectedError, PermanentError, TaskFailedError, TimeoutError, hasReason } from "./errors.js";
 import type { Execution } from "./execution.js";
 import { type Role, SEPARATOR, noteKey } from "./history.js";
+import { resultOf } from "./outcome.js";
 import * as pb from "./protocol.js";
 import { Receivers, whenAwaited } from "./receivers.js";
 import { type RetryOptions, currentPolicy, withPolicy } from "./retrying.js";
-import { resultOf } from "./run.js";
 import { currentScope } from "./scope.js";
-import { type Task, type TaskOptions, submission } from "./task.js";
+import { type TaskOptions, submission } from "./submission.js";
 import { EMPTY, checkOptions, digest, duration, fromJson, fromOutcome, toJson, toOutcome } from "./values.js";
 import type { Wait } from "./waits.js";
 
 const MAX_LABEL = 100;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
+
+/** What `task` returns. It is declared here because it and `Context` refer to each other. */
+export interface Task<In = never, Out = unknown> {
+  readonly name: string;
+  readonly options: TaskOptions & { description?: string };
+  /** Parses the input and calls the handler. It is absent if another program runs the task. */
+  readonly handler?: (ctx: Context, input: In) => Out | Promise<Out>;
+  /** @internal */
+  readonly parse?: ((input: unknown) => unknown) | undefined;
+}
 
 export class Context {
   readonly taskId: string;

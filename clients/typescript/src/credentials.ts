@@ -2,6 +2,7 @@
 
 import { X509Certificate, createHash } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
+import { type TomlError, parse } from "smol-toml";
 
 export interface ClientOptions {
   /** The nodes, as HOST:PORT. Default: `COORD_ENDPOINTS`. */
@@ -26,19 +27,46 @@ export interface Access {
   tls: { ca: string; cert: string; key: string; serverName: string } | undefined;
 }
 
-const ASSIGNMENT = /^\s*(\w+)\s*=\s*(?:"""\n?([^]*?)"""|'''\n?([^]*?)'''|("(?:[^"\\\n]|\\.)*")|'(.*?)')/gm;
+const PEM_SETTINGS = ["roots", "certificate", "key"];
+const SETTINGS = ["token", ...PEM_SETTINGS, "server_name", "namespace", "endpoints"];
+const MAX_FILE_BYTES = 256 << 10;
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** Reads a credentials file, which is TOML with only strings in it. */
+/** Decodes UTF-8 or UTF-16, which a byte order mark or the zero byte of an ASCII character reveals. */
+function textOf(data: Buffer): string | undefined {
+  const isBigEndian = data[0] === 0xfe || data[0] === 0;
+  const encoding = isBigEndian || data[0] === 0xff || data[1] === 0 ? "utf-16le" : "utf-8";
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(isBigEndian ? data.swap16() : data);
+    return text.includes("\0") ? undefined : text.replace(/^\uFEFF+/, "").replace(/\r\n?/g, "\n");
+  } catch {
+    return undefined;
+  }
+}
+
+/** Reads a credentials file by the rules of the command line. Errors never quote a value, which may be secret. */
 function readCredentials(path: string): Partial<Record<string, string>> {
-  if (process.platform !== "win32" && statSync(path).mode & 0o007) {
-    throw new Error(`the credentials file ${path} is accessible to other users: run chmod 600 on it`);
+  const invalid = (problem: string) => new Error(`the credentials file ${path} ${problem}`);
+  const { mode, size } = statSync(path);
+  if (process.platform !== "win32" && mode & 0o007) throw invalid("is accessible to other users: run chmod 600 on it");
+  if (size > MAX_FILE_BYTES) throw invalid("is larger than 256 KiB: check the path");
+  const text = textOf(readFileSync(path));
+  if (text === undefined) throw invalid("is neither UTF-8 nor UTF-16: save it as UTF-8");
+  let values: Record<string, unknown>;
+  try {
+    values = parse(text);
+  } catch (error) {
+    const { line, column } = error as TomlError;
+    throw invalid(`is not valid TOML (line ${line}, column ${column}): write each setting once, as name = "value"`);
   }
-  const values: Record<string, string> = {};
-  for (const [, name = "", long, literal, quoted, short] of readFileSync(path, "utf8").matchAll(ASSIGNMENT)) {
-    values[name] = long ?? literal ?? short ?? (JSON.parse(quoted ?? "") as string);
+  for (const [name, value] of Object.entries(values)) {
+    if (!SETTINGS.includes(name)) throw invalid(`has an unknown setting "${name}": use ${SETTINGS.join(", ")}`);
+    if (typeof value !== "string") throw invalid(`is invalid: ${name} must be a quoted string`);
+    if (PEM_SETTINGS.includes(name) && !value.includes("-----BEGIN")) {
+      throw invalid(`is invalid: ${name} must be PEM text, beginning with -----BEGIN`);
+    }
   }
-  return values;
+  return values as Record<string, string>;
 }
 
 export function accessOf(options: ClientOptions): Access {

@@ -41,7 +41,7 @@ export class ApprovalRejectedError extends PermanentError {
   }
 }
 
-/** The function of a step or effect threw. The first run and every replay get the same error. */
+/** The function of a step or effect threw. The first run and every replay get the same error, and the same `cause`. */
 export class StepError extends Error {
   override name = "StepError";
 
@@ -84,11 +84,30 @@ export function isLeaseLost(error: unknown): error is CoordError {
 
 // Four bytes a character still fit into the cluster's limit for the error of a task.
 const MAX_TEXT = 4_000;
+// The causes of an error share one journal entry with it.
+const MAX_CAUSES = 6;
+const MAX_CAUSE_TEXT = 400;
 
-/** Returns `Type: message`, followed by the stack trace if there is one. */
+/** Returns `Type: message` with its causes, followed by the stack trace if there is one. */
 export function describe(error: unknown): string {
-  const { types, message, stack } = failureOf(error);
-  return `${types[0]}: ${message}${stack}`.slice(0, MAX_TEXT);
+  const failure = failureOf(error);
+  return (summarize(failure) + failure.stack).slice(0, MAX_TEXT);
+}
+
+/** Returns `Type: message`, followed by the causes that the message does not already quote. */
+export function summarize(failure: Failure): string {
+  const title = `${failure.types[0]}: ${failure.message}`;
+  let causes = "";
+  for (const { types, message, details } of causesOf(failure)) {
+    const text = message || String(details.code ?? "");
+    const isQuoted = title.includes(text) || causes.includes(`: ${text})`);
+    if (!isQuoted) causes += ` (caused by ${types[0]}: ${text})`;
+  }
+  return (title.slice(0, Math.max(MAX_CAUSE_TEXT, MAX_TEXT - causes.length)) + causes).slice(0, MAX_TEXT);
+}
+
+function causesOf({ cause, errors = [] }: Failure): Failure[] {
+  return [...(cause ? [cause] : []), ...errors].flatMap((one) => [one, ...causesOf(one)]);
 }
 
 /** An error as the journal stores it. The dashboard reads `types` and `message`. */
@@ -97,18 +116,41 @@ export interface Failure {
   message: string;
   stack: string;
   details: Record<string, string | number | boolean>;
+  cause?: Failure;
+  /** The members of an `AggregateError`. */
+  errors?: Failure[];
 }
 
 const REBUILT = [UnknownOutcomeError, PermanentError, TaskFailedError];
 
-export function failureOf(error: unknown): Failure {
+/** `seen` holds the errors that are already included, which ends a cycle of causes. */
+export function failureOf(error: unknown, seen = new Set<unknown>()): Failure {
+  const isCause = seen.size > 0;
+  const failure = withoutCauses(error, isCause);
+  seen.add(error);
+  if (!(error instanceof Error)) return failure;
+  const include = (one: unknown) =>
+    one === undefined || one === null || seen.has(one) || seen.size > MAX_CAUSES ? [] : [failureOf(one, seen)];
+  const { errors } = error as { errors?: unknown };
+  const [cause] = include(error.cause);
+  if (cause) failure.cause = cause;
+  if ((error instanceof AggregateError || error instanceof StepError) && Array.isArray(errors)) {
+    failure.errors = errors.flatMap(include);
+  }
+  return failure;
+}
+
+function withoutCauses(error: unknown, isCause: boolean): Failure {
+  const limit = isCause ? MAX_CAUSE_TEXT : MAX_TEXT;
   if (!(error instanceof Error)) {
-    const message = typeof error === "string" ? error : inspect(error);
-    return { types: ["Error"], message: message.slice(0, MAX_TEXT), stack: "", details: {} };
+    // A cause is often a response, whose nested request holds credentials.
+    const message =
+      typeof error === "string" ? error : inspect(error, isCause ? { depth: 0, breakLength: Infinity } : {});
+    return { types: ["Error"], message: message.slice(0, limit), stack: "", details: {} };
   }
   const details: Failure["details"] = {};
   for (const [name, value] of Object.entries(error).slice(0, 32) as [string, unknown][]) {
-    if (typeof value === "string" && name !== "name") details[name] = value.slice(0, MAX_TEXT);
+    if (typeof value === "string" && name !== "name") details[name] = value.slice(0, limit);
     else if (typeof value === "boolean" || Number.isFinite(value)) details[name] = value as boolean | number;
   }
   const own = error instanceof StepError ? error.type : error.name === "Error" ? error.constructor.name : error.name;
@@ -117,13 +159,13 @@ export function failureOf(error: unknown): Failure {
   const { message, stack } = error as { message: unknown; stack: unknown };
   return {
     types: rebuilt < 0 ? [own] : [own, `coord:${rebuilt}`],
-    message: String(message).slice(0, MAX_TEXT),
-    stack: (/\n +at [^]*/.exec(String(stack))?.[0] ?? "").slice(0, MAX_TEXT),
+    message: String(message).slice(0, limit),
+    stack: (/\n +at [^]*/.exec(String(stack))?.[0] ?? "").slice(0, limit),
     details,
   };
 }
 
-export function errorOf({ types, message, stack, details }: Failure): Error {
+export function errorOf({ types, message, stack, details, cause, errors }: Failure): Error {
   let error: Error;
   if (types[1] === "coord:0") error = new UnknownOutcomeError(message);
   else if (types[1] === "coord:1") error = new PermanentError(message);
@@ -131,5 +173,9 @@ export function errorOf({ types, message, stack, details }: Failure): Error {
     error = new TaskFailedError(String(details.taskId), details.state as "dead", String(details.lastError));
   } else error = new StepError(message, types[0], details);
   error.stack = `${error.name}: ${message}${stack}`;
+  // As in the built-in errors, these properties are not enumerable.
+  const hidden = { writable: true, configurable: true };
+  if (cause) Object.defineProperty(error, "cause", { ...hidden, value: errorOf(cause) });
+  if (errors) Object.defineProperty(error, "errors", { ...hidden, value: errors.map(errorOf) });
   return error;
 }

@@ -20,6 +20,7 @@ import { type ClaimedTask, JournalState } from "./protocol.js";
 import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
 import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
 import type { Sessions } from "./session.js";
+import { noteAbandoned } from "./stalls.js";
 import { toJson } from "./values.js";
 import { type Wait, Waits } from "./waits.js";
 
@@ -63,6 +64,7 @@ export class Execution implements Owner {
   turn: Scope | undefined;
   isOver = false;
   requests = 0;
+  answeredAt = 0;
   readonly timers = new Set<NodeJS.Timeout>();
   readonly rejections = new Map<object, unknown>();
   readonly unawaitedApprovals = new Set<{ name: string; moment: object }>();
@@ -79,6 +81,8 @@ export class Execution implements Owner {
   readonly #lateCalls = new Map<string, object>();
   #burst: object | undefined; // stands for the current callback of the event loop
   #turns = 0;
+  #unsettled = 0;
+  #advancedAt = 0;
   #openEffects = 0;
   #livePosition = LIVE;
   #isScheduled = false;
@@ -123,6 +127,12 @@ export class Execution implements Owner {
     return this.journal.isBusy || this.#openEffects > 0;
   }
 
+  /** Since when the handler has awaited only something that the SDK does not know, such as a mutex. */
+  get stalledSince(): number | undefined {
+    const isWaiting = this.#turns && !(this.#unsettled || this.#returned || this.#isFinishing || this.isOver);
+    return isWaiting && !this.requests ? Math.max(this.#advancedAt, this.answeredAt) : undefined;
+  }
+
   async start(handler: () => unknown): Promise<void> {
     this.history = new History(await this.journal.load(this.claim));
     const invoke = async () => {
@@ -141,6 +151,7 @@ export class Execution implements Owner {
   end(ending: Ending): void {
     if (this.isOver) return;
     this.isOver = true;
+    if (this.#unsettled) noteAbandoned(this.claim.taskId);
     this.#abortReason = "reason" in ending ? ending.reason : "the handler has ended";
     this.waits.close();
     clearTimeout(this.#timer);
@@ -186,6 +197,8 @@ export class Execution implements Owner {
   call(request: Request): Promise<Buffer | undefined> {
     return new Promise((resolve, reject) => {
       const { id, role, args } = request;
+      this.#unsettled++;
+      if (this.isOver) noteAbandoned(this.claim.taskId);
       if (this.isOver || this.#isFinishing) return;
       if (this.#returned && role !== "internal") {
         if ("value" in this.#returned) this.#refuse(id, this.#returned.moment);
@@ -200,6 +213,7 @@ export class Execution implements Owner {
         deliveredIn: Infinity,
         moment: this.moment,
         settle: (outcome) => {
+          this.#unsettled--;
           if ("failure" in outcome) reject((call.error = errorOf(outcome.failure)));
           else resolve("value" in outcome ? outcome.value : undefined);
         },
@@ -271,6 +285,7 @@ export class Execution implements Owner {
   }
 
   #advance(): void {
+    this.#advancedAt = performance.now();
     this.#isScheduled = false;
     if (this.isOver || this.#isFinishing || this.waits.isSuspending) return;
     const next = this.#ready.at(-1);

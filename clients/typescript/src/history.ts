@@ -6,7 +6,7 @@
  * the handler makes no new one and returns no result. This module does no I/O.
  */
 
-import type { Failure } from "./errors.js";
+import { type Failure, summarize } from "./errors.js";
 import type { Entry } from "./journal.js";
 import { JournalState } from "./protocol.js";
 import type { Backoff } from "./retrying.js";
@@ -294,7 +294,7 @@ export class History {
         if (backoff) record.backoff = backoff;
         else record.outcome = { failure };
         const hasThrown = failure.types[0] !== "UnknownOutcomeError";
-        if (record.effect && hasThrown) record.effect.error ??= `${failure.types[0]}: ${failure.message}`;
+        if (record.effect && hasThrown) record.effect.error ??= summarize(failure);
       } else if (!record.effect) record.outcome = { value };
       else if (record.effect.value) record.outcome = { value: record.effect.value };
     }

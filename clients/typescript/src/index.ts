@@ -1,5 +1,5 @@
 export { Client } from "./client.js";
-export type { Context } from "./context.js";
+export type { Context, Task } from "./context.js";
 export type { ClientOptions } from "./credentials.js";
 export {
   ApprovalRejectedError,
@@ -14,5 +14,6 @@ export type { OutputEvent } from "./follow.js";
 export type { Lock } from "./lock.js";
 export type { RetryOptions } from "./retrying.js";
 export type { Run } from "./run.js";
-export { type Task, type TaskOptions, task } from "./task.js";
+export type { TaskOptions } from "./submission.js";
+export { task } from "./task.js";
 export { Worker, type WorkerOptions } from "./worker.js";

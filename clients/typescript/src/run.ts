@@ -1,31 +1,14 @@
 /** A caller's handle on a task. */
 
 import { randomUUID } from "node:crypto";
-import { download } from "./blobs.js";
-import { CoordError, TaskFailedError, TimeoutError } from "./errors.js";
+import { TimeoutError } from "./errors.js";
 import { type OutputEvent, follow } from "./follow.js";
+import { resultOf } from "./outcome.js";
 import * as pb from "./protocol.js";
 import type { Sessions } from "./session.js";
-import type { Transport } from "./transport.js";
 import { checkOptions, duration, fromJson, toJson } from "./values.js";
 
 const POLL_MS = 10_000;
-
-/** Returns a task's result, or undefined if it has not finished within `waitMs`. */
-export async function resultOf(transport: Transport, taskId: string, waitMs: number): Promise<Buffer | undefined> {
-  const request = {
-    taskIds: [taskId],
-    waitMs: BigInt(waitMs),
-    omitPayload: true,
-    acceptPointers: true,
-    followReplaced: true,
-  };
-  const [task] = (await transport.call(pb.Tasks.method.wait, request, { waitMs })).tasks;
-  if (!task) throw new CoordError("TASK_NOT_FOUND", `task ${taskId} does not exist, or its retention has ended`);
-  if (task.state === pb.TaskState.DEAD) throw new TaskFailedError(taskId, "dead", task.lastError);
-  if (task.state === pb.TaskState.CANCELLED) throw new TaskFailedError(taskId, "cancelled", task.lastError);
-  return task.state === pb.TaskState.COMPLETED ? download(transport, task.result, { taskId }) : undefined;
-}
 
 /** If a later submit replaces a debounced task, every method except `decide` reaches its successor. */
 export class Run<Out = unknown> {

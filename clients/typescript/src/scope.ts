@@ -15,6 +15,8 @@ export interface Owner {
   readonly timers: Set<NodeJS.Timeout>;
   /** How many requests to the cluster the handler awaits outside its steps. */
   requests: number;
+  /** When the last of them ended, by `performance.now()`. */
+  answeredAt: number;
   /** The rejections that the handler has not handled so far. */
   readonly rejections: Map<object, unknown>;
   /** Set once the handler can no longer affect the task. */
@@ -61,7 +63,10 @@ export function staysAwake<T>(request: Promise<T>): Promise<T> {
   const scope = currentScope();
   if (!scope || scope.step) return request;
   scope.owner.requests++;
-  return request.finally(() => scope.owner.requests--);
+  return request.finally(() => {
+    scope.owner.requests--;
+    scope.owner.answeredAt = performance.now();
+  });
 }
 
 /** Returns whether a handler waits for a timer of its own, which a suspension would lose. */

@@ -1,50 +1,8 @@
-/** Task definitions, which callers and workers share. */
+/** Defines the tasks that callers and workers share. */
 
-import { checkSize } from "./blobs.js";
-import type { Context } from "./context.js";
-import { checkOptions, toJson, uint64 } from "./values.js";
-
-/** Options that are not set have the defaults of the cluster. */
-export interface TaskOptions {
-  /** Default: "default". */
-  queue?: string;
-  /** Higher values run first. */
-  priority?: number;
-  delayMs?: number;
-  maxAttempts?: number;
-  backoffInitialMs?: number;
-  backoffMaxMs?: number;
-  attemptTimeoutMs?: number;
-  totalTimeoutMs?: number;
-  /** How long a finished task and its result are kept. */
-  retentionMs?: number;
-  labels?: Record<string, string>;
-  /** Tasks of a queue with the same key run one at a time. */
-  concurrencyKey?: string;
-}
-
-const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
-  "queue",
-  "priority",
-  "delayMs",
-  "maxAttempts",
-  "backoffInitialMs",
-  "backoffMaxMs",
-  "attemptTimeoutMs",
-  "totalTimeoutMs",
-  "retentionMs",
-  "labels",
-  "concurrencyKey",
-];
-
-export interface Task<In = never, Out = unknown> {
-  readonly name: string;
-  readonly options: TaskOptions & { description?: string };
-  /** Parses the input and calls the handler. It is absent if another program runs the task. */
-  readonly handler?: (ctx: Context, input: In) => Out | Promise<Out>;
-  /** @internal */
-  readonly parse?: ((input: unknown) => unknown) | undefined;
-}
+import type { Context, Task } from "./context.js";
+import { TASK_OPTIONS, type TaskOptions } from "./submission.js";
+import { checkOptions } from "./values.js";
 
 /**
  * Defines a task. Without a handler, it refers to a task of another worker, in any language.
@@ -58,31 +16,4 @@ export function task<In = void, Out = unknown>(
   checkOptions(options, [...TASK_OPTIONS, "description"]);
   if (!name) throw new TypeError("a task needs a name");
   return { name, options, parse, ...(handler && { handler }) };
-}
-
-export function queueOf(options: TaskOptions): string {
-  return options.queue ?? "default";
-}
-
-export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
-  return {
-    ...options,
-    delayMs: uint64(options.delayMs, "delayMs"),
-    backoffInitialMs: uint64(options.backoffInitialMs, "backoffInitialMs"),
-    backoffMaxMs: uint64(options.backoffMaxMs, "backoffMaxMs"),
-    attemptTimeoutMs: uint64(options.attemptTimeoutMs, "attemptTimeoutMs"),
-    totalTimeoutMs: uint64(options.totalTimeoutMs, "totalTimeoutMs"),
-    retentionMs: uint64(options.retentionMs, "retentionMs"),
-    labels: labels && Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, value || ""])),
-    needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n } : undefined,
-  };
-}
-
-export function submission<In>(definition: Task<In>, input: In, given: TaskOptions, known: string[] = []) {
-  checkOptions(given, [...TASK_OPTIONS, ...known]);
-  const overrides = Object.entries(given as Record<string, unknown>).filter(([, value]) => value !== undefined);
-  const options: TaskOptions = { ...definition.options, ...Object.fromEntries(overrides) };
-  const what = `the input of task "${definition.name}"`;
-  const payload = checkSize(toJson(input, what), what);
-  return { ...specOf(options), queue: queueOf(options), type: definition.name, payload };
 }

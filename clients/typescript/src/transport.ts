@@ -5,6 +5,7 @@ import { Connection, learnRoots } from "./connection.js";
 import { type Access, fingerprintIn } from "./credentials.js";
 import { CoordError } from "./errors.js";
 import * as pb from "./protocol.js";
+import { proxyFor } from "./proxies.js";
 import { staysAwake, within } from "./scope.js";
 
 const OTHER_NODE = ["UNREACHABLE", "NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "WRITES_BLOCKED"];
@@ -113,7 +114,11 @@ export class Transport {
     } catch (error) {
       const errors = (error as AggregateError).errors as Error[];
       if (!errors.some(isRetryable)) throw errors[0] as Error;
-      const reasons = errors.map((one, index) => `${this.access.endpoints[index] ?? ""}: ${one.message}`);
+      const reasons = this.access.endpoints.map((address, index) => {
+        const proxy = proxyFor(address);
+        const route = proxy ? ` through the proxy ${proxy.address} from ${proxy.variable}` : "";
+        return `${address}${route}: ${errors[index]?.message ?? ""}`;
+      });
       throw new CoordError("UNREACHABLE", `no node could be reached (${reasons.join("; ")})`);
     } finally {
       isDecided = true;

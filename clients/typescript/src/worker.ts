@@ -6,7 +6,7 @@ import { Worker as Thread } from "node:worker_threads";
 import { Batcher } from "./batcher.js";
 import { download, upload } from "./blobs.js";
 import type { Client } from "./client.js";
-import { Context } from "./context.js";
+import { Context, type Task } from "./context.js";
 import { CoordError, PermanentError, describe, hasReason, isLeaseLost } from "./errors.js";
 import { type Ending, Execution, type Services } from "./execution.js";
 import type { Item } from "./journal.js";
@@ -16,7 +16,8 @@ import * as pb from "./protocol.js";
 import { watchRejections } from "./rejections.js";
 import { within } from "./scope.js";
 import { PROCESS_NAME, type Session, Sessions } from "./session.js";
-import { type Task, queueOf, specOf } from "./task.js";
+import { Stalls } from "./stalls.js";
+import { queueOf, specOf } from "./submission.js";
 import { Transport } from "./transport.js";
 import { digest, fromJson } from "./values.js";
 
@@ -43,6 +44,23 @@ const FEATURE_LEVEL = 10;
 const CHANGED = "the replay differs from the journal: "; // the cluster recognizes this prefix
 const SETTLE_MS = 5_000; // after the drain, for the last requests
 const SIGNALS = ["SIGTERM", "SIGINT"];
+
+function startKeeper(workerData: KeeperSettings): Thread {
+  try {
+    return new Thread(new URL("keeper.js", import.meta.url), { workerData, execArgv: [] });
+  } catch (error) {
+    throw explainBundling(error);
+  }
+}
+
+/** A bundle has no `import.meta.url`, or no keeper.js next to it. */
+function explainBundling(error: unknown): unknown {
+  const { code = "" } = error as { code?: string };
+  if (!["ERR_INVALID_URL", "MODULE_NOT_FOUND", "ERR_MODULE_NOT_FOUND"].includes(code)) return error;
+  const remedy =
+    "Mark coord-sdk as external in your bundler (esbuild: --external:coord-sdk), and install it next to the bundle";
+  return new Error(`the worker cannot load keeper.js, which renews its leases. ${remedy}`, { cause: error });
+}
 
 export class Worker {
   readonly #options: Required<WorkerOptions>;
@@ -124,12 +142,13 @@ export class Worker {
     return within(undefined, async () => {
       if (this.#keeper) throw new Error("a worker runs only once: create another one");
       const { sessions, log } = this.#services;
-      const keeper = (this.#keeper = new Thread(new URL("keeper.js", import.meta.url), {
-        workerData: this.#keeperSettings,
-        execArgv: [],
-      }));
+      const keeper = (this.#keeper = startKeeper(this.#keeperSettings));
       keeper.on("message", (message: FromKeeper) => this.#hear(message));
-      const ticks = setInterval(() => this.#tell({ drop: this.#dropped.splice(0) }), this.#keeperSettings.periodMs / 4);
+      const stalls = new Stalls(log);
+      const ticks = setInterval(() => {
+        this.#tell({ drop: this.#dropped.splice(0) });
+        stalls.check(this.#executions.values());
+      }, this.#keeperSettings.periodMs / 4);
       const onSignal = () => {
         if (this.#drainEnd !== undefined) this.#drainEnd = 0; // a second signal ends the drain
         this.stop();
@@ -141,6 +160,8 @@ export class Worker {
       const claiming = once(keeper, "message").then(() => this.#claimTasks());
       try {
         await Promise.race([claiming, stopped, crashed]);
+      } catch (error) {
+        throw explainBundling(error);
       } finally {
         this.stop();
         await this.#drain(claiming);
@@ -294,7 +315,9 @@ export class Worker {
       try {
         if (task.parse) parsed = task.parse(input);
       } catch (error) {
-        throw new PermanentError(`the input is invalid: ${error instanceof Error ? error.message : String(error)}`);
+        throw new PermanentError(`the input is invalid: ${error instanceof Error ? error.message : String(error)}`, {
+          cause: error,
+        });
       }
       return task.handler?.(new Context(execution), parsed);
     });

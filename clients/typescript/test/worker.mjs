@@ -98,6 +98,7 @@ const handlers = {
     for await (const event of run.stream()) heard.push(event.data);
     return [heard, await run.result()];
   },
+  results: (_, ids) => Promise.all(ids.map((id) => client.run(id).result())),
   async load(ctx, id) {
     let sum = 0;
     for (let step = 0; step < 10; step++) {

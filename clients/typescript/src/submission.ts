@@ -1,0 +1,69 @@
+/** The options of a task, and how a request carries them. */
+
+import { checkSize } from "./blobs.js";
+import { checkOptions, toJson, uint64 } from "./values.js";
+
+/** Options that are not set have the defaults of the cluster. */
+export interface TaskOptions {
+  /** Default: "default". */
+  queue?: string;
+  /** Higher values run first. */
+  priority?: number;
+  delayMs?: number;
+  maxAttempts?: number;
+  backoffInitialMs?: number;
+  backoffMaxMs?: number;
+  attemptTimeoutMs?: number;
+  totalTimeoutMs?: number;
+  /** How long a finished task and its result are kept. After that, `result` reads the run history. */
+  retentionMs?: number;
+  labels?: Record<string, string>;
+  /** Tasks of a queue with the same key run one at a time. */
+  concurrencyKey?: string;
+}
+
+export const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
+  "queue",
+  "priority",
+  "delayMs",
+  "maxAttempts",
+  "backoffInitialMs",
+  "backoffMaxMs",
+  "attemptTimeoutMs",
+  "totalTimeoutMs",
+  "retentionMs",
+  "labels",
+  "concurrencyKey",
+];
+
+export function queueOf(options: TaskOptions): string {
+  return options.queue ?? "default";
+}
+
+export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
+  return {
+    ...options,
+    delayMs: uint64(options.delayMs, "delayMs"),
+    backoffInitialMs: uint64(options.backoffInitialMs, "backoffInitialMs"),
+    backoffMaxMs: uint64(options.backoffMaxMs, "backoffMaxMs"),
+    attemptTimeoutMs: uint64(options.attemptTimeoutMs, "attemptTimeoutMs"),
+    totalTimeoutMs: uint64(options.totalTimeoutMs, "totalTimeoutMs"),
+    retentionMs: uint64(options.retentionMs, "retentionMs"),
+    labels: labels && Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, value || ""])),
+    needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n } : undefined,
+  };
+}
+
+export function submission(
+  definition: { name: string; options: TaskOptions },
+  input: unknown,
+  given: TaskOptions,
+  known: string[] = [],
+) {
+  checkOptions(given, [...TASK_OPTIONS, ...known]);
+  const overrides = Object.entries(given as Record<string, unknown>).filter(([, value]) => value !== undefined);
+  const options: TaskOptions = { ...definition.options, ...Object.fromEntries(overrides) };
+  const what = `the input of task "${definition.name}"`;
+  const payload = checkSize(toJson(input, what), what);
+  return { ...specOf(options), queue: queueOf(options), type: definition.name, payload };
+}
