@@ -11,6 +11,7 @@ from agentnode.replay.calls import Kind
 from agentnode.replay.dry_run import DryRun
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
+from coord.client.runs.locks import open_blocks
 from coord.client.runs.recordings import Recording
 
 Verdict = Literal["continue", "parked", "failed", "unhandled", "undecided", "skipped"]
@@ -33,7 +34,21 @@ async def preview(
     handler = registry.find(claim.type, claim.queue)
     if handler is None:
         return Preview("unhandled", no_handler(claim.type))
-    return _judged(await attempt(handler, recording, client, previews=True, timeout_s=timeout_s))
+    found = _judged(await attempt(handler, recording, client, previews=True, timeout_s=timeout_s))
+    if found.verdict == "continue" and (name := _lost_lock(recording)):
+        cause = (
+            f"it no longer holds lock {name!r}, and is parked if another holder has had it since"
+        )
+        return Preview("undecided", cause)
+    return found
+
+
+def _lost_lock(recording: Recording) -> str:
+    """Only the next claim decides whether a run gets such a lock back."""
+    left = recording.claim.handover
+    held = dict(left.locks) if left else {}
+    blocks = open_blocks(recording.journal)
+    return next((name for block, name in blocks.items() if block not in held), "")
 
 
 def no_handler(task_type: str) -> str:

@@ -22,13 +22,13 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
 from agentnode.replay.slots import Slot
-from coord.client.journal_types import HINT_MARK, UNLOCKED_HINT, JournalCall
+from coord.client.journal_types import HINT_MARK, LOST_LOCK, UNLOCKED_HINT, JournalCall
 from coord.client.primitives.run_locks import exit_lock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
 _UNKNOWN: Final = "a removed block"
 _LOST: Final = (
-    "the run no longer holds lock {name!r} of entry {entry}, and another holder may have changed"
+    LOST_LOCK + " {name!r} of entry {entry}, and another holder may have changed"
     " what it read under it, so it cannot continue inside that block. Check what the block has done"
     " so far. "
 )

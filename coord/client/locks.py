@@ -17,7 +17,7 @@ from coord.client.primitives.listing import Primitive, info_of, waiters_of
 from coord.client.primitives.methods import EXPLAIN_LOCK, GET_LOCK, RELEASE_LOCK
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
-from coord.client.types import LockInfo, LockWaiter
+from coord.client.types import LockInfo, LockWaiter, task_of_holder
 from coord.common.records import dataclass
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
@@ -38,7 +38,7 @@ class LockSet:
 
 @dataclass(frozen=True, slots=True)
 class WaitLink:
-    """A session that holds `name` while it waits for the name of the next link in a cycle."""
+    """A session or run that holds `name` while it waits for the next link's name in a cycle."""
 
     kind: str
     name: str
@@ -46,14 +46,20 @@ class WaitLink:
     holder: str
     fencing_token: int
 
+    @property
+    def task_id(self) -> str:
+        """The run that holds the lock with `ctx.lock`, or empty for a session."""
+        return task_of_holder(self.session_id, self.holder)
+
 
 @dataclass(frozen=True, slots=True)
 class LockExplanation:
     """Why the waiters of a lock wait. The blockers are `lock.holders`.
 
-    `cycle` is empty unless sessions wait for each other. The tasks that share a client count as one
-    session, so a cycle is a deadlock only if each wait is in the task that has the grant.
-    `complete` is false if the search was too large, or reached a name that you may not read."""
+    `cycle` is empty unless sessions or runs wait for each other. The tasks that share a client
+    count as one session, so a cycle is a deadlock only if each wait is in the task that has the
+    grant. `complete` is false if the search was too large, or reached a name that you may not read.
+    """
 
     lock: LockInfo
     cycle: tuple[WaitLink, ...]

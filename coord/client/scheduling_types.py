@@ -120,7 +120,8 @@ class LimitKey:
 @dataclass(frozen=True, slots=True)
 class Blocker:
     """A reason why ready tasks cannot start. `kind` is placement, limit, rate, budget, breaker,
-    pause, concurrency or order. `since_ms` is in cluster time."""
+    pause, concurrency or order, and dependency or lock for a suspended task. `since_ms` is
+    in cluster time."""
 
     kind: str
     name: str  # of the label, resource, limit, key or queue

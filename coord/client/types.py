@@ -468,15 +468,25 @@ class QueueInfo:
     """Why the last of those was not: "full", "denied" or "loop"."""
 
 
+def task_of_holder(session_id: int, holder: str) -> str:
+    """A `ctx.lock` block contends without a session, under the holder TASK/BLOCK."""
+    return "" if session_id else holder.partition("/")[0]
+
+
 @dataclass(frozen=True, slots=True)
 class LockWaiter:
-    """A session waiting for a lock. The waiter with the lowest `ticket` is next. `permits` is 0
-    if it waits for an exclusive lock."""
+    """A session or a run waiting for a lock. The waiter with the lowest `ticket` is next.
+    `permits` is 0 if it waits for an exclusive lock."""
 
     session_id: int
     holder: str
     ticket: int = 0
     permits: int = 0
+
+    @property
+    def task_id(self) -> str:
+        """The run that waits in `ctx.lock`, or empty for a session."""
+        return task_of_holder(self.session_id, self.holder)
 
 
 @dataclass(frozen=True, slots=True)
@@ -490,6 +500,11 @@ class LockHolder:
     permits: int = 0
     value: bytes = b""
     remaining_ms: int = 0
+
+    @property
+    def task_id(self) -> str:
+        """The run that holds the lock with `ctx.lock`, or empty for a session."""
+        return task_of_holder(self.session_id, self.holder)
 
 
 @dataclass(frozen=True, slots=True)
@@ -513,6 +528,11 @@ class LockInfo:
     holder_count: int = 0
     limit: int = 0
     permits_used: int = 0
+
+    @property
+    def task_id(self) -> str:
+        """The run that is the oldest holder, or empty if that is a session."""
+        return task_of_holder(self.session_id, self.holder)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,8 +15,18 @@ import typer
 
 from coord.cli.exits import CommandError, require_posix
 from coord.cli.keys.under_lock import run_under
+from coord.cli.output import note
 from coord.cli.remote import Remote
-from coord.client import LockGrant, LockHolder, LockInfo, LockSet
+from coord.client import (
+    Client,
+    LockGrant,
+    LockHolder,
+    LockInfo,
+    LockSet,
+    LockWaiter,
+    PermissionDeniedError,
+    WaitLink,
+)
 from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
@@ -123,17 +133,38 @@ def this_process() -> str:
 
 async def force_release(cli: Remote, name: str, token: int) -> None:
     async with cli.client() as client:
+        run = await _run_with(client, name, token)
         await client.locks.release_by_token(name, token)
     if cli.out.is_json:
-        cli.out.json({"name": name, "released": True})
-    else:
-        cli.out.line(f"{name} released")
+        cli.out.json({"name": name, "released": True, **(task_json(run) if run else {})})
+        return
+    cli.out.line(f"{name} released")
+    if run is not None:
+        note(
+            f"Task {run.task_id} held it, and is parked if another holder takes it before the task"
+            f" continues. See: coord task explain {run.task_id}"
+        )
+
+
+async def _run_with(client: Client, name: str, token: int) -> LockHolder | None:
+    """Return the holder with this token if it is a run."""
+    try:
+        lock = await client.locks.get(name)
+    except PermissionDeniedError:
+        return None
+    holders = lock.holders if lock else ()
+    return next((one for one in holders if one.fencing_token == token and one.task_id), None)
+
+
+def contender_text(one: LockInfo | LockWaiter) -> str:
+    """Return a run, or else a holder with its session."""
+    return f"task {one.task_id}" if one.task_id else f"{one.holder or '-'} ({one.session_id})"
 
 
 def waiting_text(lock: LockInfo) -> str:
     """Return the first waiters, and how many more there are."""
     shown = lock.waiters[:WAITERS_SHOWN]
-    text = ", ".join(f"{one.holder or '-'} ({one.session_id})" for one in shown)
+    text = ", ".join(contender_text(one) for one in shown)
     more = lock.waiter_count - len(shown)
     return f"{text} and {more} more" if more > 0 else text
 
@@ -142,10 +173,16 @@ def value_text(holder: LockHolder) -> str:
     return holder.value.decode(errors="backslashreplace")
 
 
+def task_json(one: LockInfo | LockHolder | LockWaiter | WaitLink) -> dict[str, str]:
+    """Return the field that only a run's grant or wait has."""
+    return {"task_id": one.task_id} if one.task_id else {}
+
+
 def holder_json(holder: LockHolder) -> dict[str, Any]:
     return {
         "holder": holder.holder,
         "session_id": holder.session_id,
+        **task_json(holder),
         "fencing_token": holder.fencing_token,
         "permits": holder.permits,
         "value": value_text(holder),
@@ -184,10 +221,13 @@ def lock_json(lock: LockInfo) -> dict[str, Any]:
         "held": lock.held,
         "holder": lock.holder,
         "session_id": lock.session_id,
+        **task_json(lock),
         "fencing_token": lock.fencing_token,
         "remaining_ms": lock.remaining_ms,
         "waiter_count": lock.waiter_count,
-        "waiters": [{"session_id": w.session_id, "holder": w.holder} for w in lock.waiters],
+        "waiters": [
+            {"session_id": w.session_id, "holder": w.holder, **task_json(w)} for w in lock.waiters
+        ],
         "shared": lock.shared,
         "holder_count": lock.holder_count,
         "holders": [holder_json(one) for one in lock.holders],

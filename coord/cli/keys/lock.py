@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 import shutil
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import asdict, replace
 from enum import StrEnum
 from typing import Annotated, Any
@@ -22,16 +22,29 @@ from coord.cli.keys.grants import (
     Token,
     TtlMs,
     WaitMs,
+    contender_text,
     force_release,
     keep,
     lock_json,
+    task_json,
     this_process,
     waiting_text,
 )
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Client, LockExplanation, LockGrant, LockInfo, LockSet
+from coord.client import (
+    Client,
+    LockExplanation,
+    LockGrant,
+    LockHolder,
+    LockInfo,
+    LockSet,
+    LockWaiter,
+    NotFoundError,
+    PermissionDeniedError,
+    WaitLink,
+)
 from coord.client.transport.errors import LockNotAcquiredError
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.text import counted
@@ -39,6 +52,10 @@ from coord.common.terminal.text import counted
 app = group("lock", "Locks with fencing tokens.")
 
 _SEPARATOR = "\0"  # no real argument can contain it
+_CYCLE_OF_SESSIONS = (
+    "If a session's wait belongs to another of its tasks, the cycle can still resolve itself."
+)
+_CYCLE_OF_RUNS = "The cluster fails one of these waits once no branch of these runs can proceed."
 
 
 class _KeepsSeparator(PlainCommand):
@@ -112,7 +129,10 @@ async def acquire(
 
 @remote(app, "release")
 async def release(cli: Remote, name: Name, token: Token) -> None:
-    """Force the release of a lock that is held with this fencing token."""
+    """Force the release of a lock that is held with this fencing token.
+
+    A run that holds it with ctx.lock is interrupted. It gets the lock back when it continues, or is
+    parked if another holder has taken it. A run's token changes each time a worker resumes it."""
     await force_release(cli, name, token)
 
 
@@ -140,8 +160,8 @@ async def get(
         {
             "lock": lock.name,
             "held": "yes" if lock.held else "no",
-            "holder": lock.holder,
-            "session": lock.session_id if lock.held else "",
+            "holder": _name_of(lock),
+            "session": lock.session_id or "",
             "fencing token": lock.fencing_token if lock.held else "",
             "shared by": holders_text(lock) if lock.shared else "",
             "expires in": duration(lock.remaining_ms) if lock.remaining_ms else "",
@@ -171,7 +191,7 @@ async def list_locks(
             (
                 lock.name,
                 _listed_holder(lock),
-                lock.session_id,
+                "" if lock.task_id else lock.session_id,
                 lock.fencing_token,
                 lock.waiter_count,
             )
@@ -197,27 +217,39 @@ async def explain(
         Kind, typer.Option(metavar="lock|semaphore|election", help="What NAME is.")
     ] = Kind.LOCK,
 ) -> None:
-    """Show who blocks the waiters of a lock, and any deadlock cycle."""
+    """Show who blocks the waiters of a lock, what a holding run waits for, and any deadlock."""
     async with cli.client() as client:
         found = await client.locks.explain(name, kind=kind.value)
+        runs = await _holding_runs(client, found.lock)
     if cli.out.is_json:
-        cycle = [asdict(link) for link in found.cycle]
-        cli.out.json({**lock_json(found.lock), "cycle": cycle, "complete": found.complete})
+        cycle = [asdict(link) | task_json(link) for link in found.cycle]
+        shown = {**lock_json(found.lock), "cycle": cycle, "complete": found.complete}
+        cli.out.json(shown | ({"tasks": runs} if runs else {}))
         return
-    for line in _explanation(kind.value, found):
+    for line in _explanation(kind.value, found, runs):
         cli.out.line(line)
 
 
-def _explanation(kind: str, found: LockExplanation) -> list[str]:
+async def _holding_runs(client: Client, lock: LockInfo) -> dict[str, str]:
+    """Return what the first runs among the holders are doing, by task ID."""
+    found = {}
+    for task_id in [one.task_id for one in lock.holders if one.task_id][:WAITERS_SHOWN]:
+        with suppress(NotFoundError, PermissionDeniedError):
+            found[task_id] = (await client.tasks.explain(task_id)).summary
+    return found
+
+
+def _explanation(kind: str, found: LockExplanation, runs: dict[str, str]) -> list[str]:
     lock, cycle = found.lock, found.cycle
     if not lock.held:
         return [f"{kind.capitalize()} {lock.name} is free."]
     lines = [f"{kind.capitalize()} {lock.name} is {'shared' if lock.shared else 'held'} by:"]
     for one in lock.holders:
         permits = f", {one.permits} of {lock.limit} permits" if lock.limit else ""
-        lines.append(
-            f"  {one.holder} (session {one.session_id}, token {one.fencing_token}{permits})"
-        )
+        session = "" if one.task_id else f"session {one.session_id}, "
+        lines.append(f"  {_name_of(one)} ({session}token {one.fencing_token}{permits})")
+        if one.task_id in runs:
+            lines.append(f"    {runs[one.task_id].partition(': ')[2]}")
     if lock.holder_count > len(lock.holders):
         lines.append(f"  and {lock.holder_count - len(lock.holders)} more")
     if not lock.waiters:
@@ -226,21 +258,24 @@ def _explanation(kind: str, found: LockExplanation) -> list[str]:
     if lock.shared and any(one.permits for one in lock.waiters):
         writer = next((one for one in lock.waiters if not one.permits), None)
         if writer is not None:
-            lines.append(f"Shared requests wait behind the exclusive request of {writer.holder}.")
+            lines.append(
+                f"Shared requests wait behind the exclusive request of {_name_of(writer)}."
+            )
     if not cycle:
         if found.complete:
             return [*lines, "No deadlock."]
         return [*lines, "No deadlock found, but the search was too large or lacked read access."]
     lines.append("Deadlock cycle:" if len(cycle) > 1 else "Possible deadlock:")
     for link, following in zip(cycle, (*cycle[1:], cycle[0]), strict=True):
+        session = "" if link.task_id else f" (session {link.session_id})"
         lines.append(
-            f"  {link.holder} (session {link.session_id}) holds {link.kind} {link.name} "
+            f"  {_name_of(link)}{session} holds {link.kind} {link.name} "
             f"and waits for {following.kind} {following.name}"
         )
     first = cycle[0]
     return [
         *lines,
-        "If a session's wait belongs to another of its tasks, the cycle can still resolve itself.",
+        _CYCLE_OF_RUNS if all(link.task_id for link in cycle) else _CYCLE_OF_SESSIONS,
         f"To break it: coord {first.kind} release {shlex.quote(first.name)} "
         f"--token {first.fencing_token}",
     ]
@@ -248,17 +283,21 @@ def _explanation(kind: str, found: LockExplanation) -> list[str]:
 
 def holders_text(lock: LockInfo) -> str:
     shown = lock.holders[:WAITERS_SHOWN]
-    text = ", ".join(f"{one.holder or '-'} (token {one.fencing_token})" for one in shown)
+    text = ", ".join(f"{_name_of(one) or '-'} (token {one.fencing_token})" for one in shown)
     more = lock.holder_count - len(shown)
     return f"{text} and {more} more" if more > 0 else text
 
 
 def _listed_holder(lock: LockInfo) -> str:
-    return f"{lock.holder} (shared by {lock.holder_count})" if lock.shared else lock.holder
+    return _name_of(lock) + (f" (shared by {lock.holder_count})" if lock.shared else "")
+
+
+def _name_of(one: LockInfo | LockHolder | LockWaiter | WaitLink) -> str:
+    return f"task {one.task_id}" if one.task_id else one.holder
 
 
 async def holder_of(client: Client, name: str) -> str:
     lock = await client.locks.get(name)
     if lock is None or not lock.held:
         return "did not become free in time"
-    return f"is held by {lock.holder or 'session'} ({lock.session_id})"
+    return f"is held by {contender_text(lock)}"

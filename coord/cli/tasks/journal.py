@@ -24,6 +24,7 @@ from coord.client.journal_types import (
 )
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.inputs import StepInput, StepInputs
+from coord.client.runs.locks import lock_entry
 from coord.client.runs.tries import failed_try, try_in
 from coord.common.terminal.text import gist
 
@@ -60,7 +61,7 @@ async def journal(
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List a task's recorded steps, effects, waits and signals, in order.
+    """List a task's recorded steps, effects, locks, waits and signals, in order.
 
     An effect that has only begun has an unknown outcome, unless its handler is still running it."""
     allowed = staleness(stale, max_stale_ms)
@@ -140,6 +141,8 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     if entry.stored_key.startswith(PARKED_KEY):
         with contextlib.suppress(ValueError, LookupError, TypeError):
             return _words(entry), str(json.loads(entry.outcome)["reason"])
+    if lock := lock_entry(entry):
+        return _words(entry), lock.text
     if failed := failed_try(entry):
         return ("step", "retried"), failed.error
     if entry.hint == OBSERVED_FAILURE_HINT:
@@ -156,6 +159,8 @@ def _words(entry: JournalEntry) -> tuple[str, str]:
         return discarded_as(entry)[0], "discarded"
     if entry.hint.startswith(_NOTES) or is_aside(entry):
         return "note", "done"
+    if (lock := lock_entry(entry)) and lock.state and entry.state is not JournalState.SIGNAL:
+        return "lock", lock.state
     return _WORDS.get(entry.state, ("unknown", "unknown"))
 
 

@@ -19,7 +19,7 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.journal_types import SKIPPED_DECISION
+from coord.client.journal_types import LOST_LOCK, SKIPPED_DECISION
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 
@@ -104,6 +104,8 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
         ] or ["run the new calls"]
     if SKIPPED_DECISION in change.reason:
         return ["the run parks again, because its code skips a recorded decision"]
+    if change.reason.startswith(LOST_LOCK):
+        return ["the run parks again, because it no longer holds its lock"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
     lines += [
         f"if the later call in {_named(one)} has changed too, it keeps that entry's outcome"

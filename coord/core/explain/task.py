@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from coord.common.records import NamedTuple
@@ -12,6 +13,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
+from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.journal.approvals import approval_in
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
@@ -23,7 +25,13 @@ from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeo
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
-from coord.core.tasks.parking import has_changed, is_foreign, parked_reason
+from coord.core.tasks.parking import (
+    CHANGED_REASON,
+    LOST_LOCK_REASON,
+    has_changed,
+    is_foreign,
+    parked_reason,
+)
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
@@ -49,7 +57,8 @@ class Explanation(NamedTuple):
     parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
     nowhere has UNCOUNTED_CHARGE. A task that a worker has rejected has PARKED, and one
     that is pinned to a version without workers has VERSION. While a restored cluster is on
-    hold, every unfinished task has CLUSTER_ON_HOLD."""
+    hold, every unfinished task has CLUSTER_ON_HOLD. A task inside `ctx.lock` has HOLDS_LOCK or
+    LOCK_LOST, or WAITING while it is in the lock's queue."""
 
     state: TaskState
     summary: str
@@ -82,10 +91,10 @@ def explain_task(
     workers = workers_of(state, queue.name)
     ahead, blockers = 0, []
     watched: list[Blocker] = []
+    locks = LockReport(state, now_ms, caller, partial(_activity_of, state, now_ms))
+    signals = () if task.parked else info.waits_for
     if task.state is TaskState.SUSPENDED and not task.parked:
-        keys = [(name, awaited_key(state, task_id, name)) for name in info.waits_for]
-        watched = [blocker for _, blocker in keys if blocker is not None]
-        info = info._replace(waits_for=tuple([name for name, blocker in keys if blocker is None]))
+        info, watched = _split_waits(state, info, partial(locks.awaited, task))
         blockers = _awaited(info) + watched
     elif task.state is TaskState.READY:
         ahead = _ahead_of(state.task_tables, queue, task)
@@ -109,12 +118,43 @@ def explain_task(
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
-    found += _uncounted(task) + _blocking(task)
+    found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
-    summary = f"Task {task_id}: {'; '.join(said for _, said in found)}."
+    summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
     held = tuple(blockers)
     return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
+
+
+def _split_waits(
+    state: State, info: TaskInfo, lock_of: Callable[[str], Blocker | None]
+) -> tuple[TaskInfo, list[Blocker]]:
+    """Return a suspended task without its waits for board keys and locks, and those waits."""
+    found = {
+        name: awaited_key(state, info.task_id, name) or lock_of(name) for name in info.waits_for
+    }
+    others = tuple([name for name, blocker in found.items() if blocker is None])
+    return info._replace(waits_for=others), [one for one in found.values() if one is not None]
+
+
+def _activity_of(state: State, now_ms: int, task: Task) -> str:
+    """Return what the holder of a lock does, without following its own waits any further."""
+    info = get_task(state, task.task_id, now_ms, task.queue[0])
+    assert not isinstance(info, Rejected)
+    if task.finished:
+        return "has finished"
+    if task.state is TaskState.CLAIMED:
+        return f"is running on {info.worker or f'session {info.session_id}'}"
+    if task.parked:
+        return "belongs to a paused workflow"
+    if task.state is TaskState.SUSPENDED:
+        said = _suspended(*_split_waits(state, info, partial(awaited_lock, state, task)))[1]
+        return said.removeprefix("its handler ")
+    if parked_reason(task):
+        return "is parked"
+    if task.state is TaskState.SCHEDULED:
+        return f"continues in {duration_text(info.ready_in_ms)}"
+    return f"is ready in queue {task.queue[1]!a}"
 
 
 def _loaded_workers(causes: dict[str, int], workers: int) -> list[tuple[str, str]]:
@@ -313,6 +353,8 @@ def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, st
 
 def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
     worker, reason, _ = given_back
+    if reason.startswith(LOST_LOCK_REASON):
+        return PARKED, f"it is parked because {reason.removeprefix(CHANGED_REASON)}"
     remedy = "after a rollback or a fix"
     if has_changed(task):
         remedy = f"after a rollback, or `coord task resolve {task.task_id}` with --keep or --rerun"

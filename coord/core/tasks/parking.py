@@ -17,6 +17,8 @@ CHANGED_LEVEL: Final = 9
 # Begins the reason of a worker that parks a run because its replay contradicts the journal. Unlike
 # a field of the request, the reason is also stored by clusters below CHANGED_LEVEL.
 CHANGED_REASON: Final = "the replay differs from the journal: "
+# Begins the reason of a run that has lost a lock of `ctx.lock`. The rest names the remedies.
+LOST_LOCK_REASON: Final = f"{CHANGED_REASON}the run no longer holds lock"
 DIALECTS_LEVEL: Final = 10
 # Begins the reason with which the leader takes a task from a worker of another journal dialect.
 FOREIGN_REASON: Final = "the journal cannot be read: "

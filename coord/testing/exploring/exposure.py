@@ -49,6 +49,7 @@ _KEY: Final = re.compile(r"""'.*'|".*"|\bt\d+$""")
 _PLAIN_WORDS: Final = (
     (re.compile(r":[0-9a-f]{16}\b"), ""),
     (re.compile(r"the wait '\$approval:[^']*'"), "the wait for an approval"),
+    (re.compile(r"the wait '\$lock:[^']*'"), "the wait for a lock"),
     (re.compile(r"the wait '(?:\$task:|child )(t\d+)[^']*'"), r"the wait for child \1"),
     (re.compile(r"the wait '\$[^']*'"), "a wait"),
     (re.compile("the waits$"), "that the task is suspended"),

@@ -16,6 +16,7 @@ from typing import Final
 from coord.client import (
     Blocker,
     LimitKey,
+    LockHolder,
     NodeReason,
     NodeState,
     NotFoundError,
@@ -23,6 +24,7 @@ from coord.client import (
     Task,
     TaskExplanation,
     TaskState,
+    WaitLink,
     Workflow,
     WorkflowExplanation,
     WorkflowNode,
@@ -77,6 +79,23 @@ async def queue_chain(visit: Visit, queue: str) -> list[Link]:
 async def blocker_links(visit: Visit, queue: str, blockers: Sequence[Blocker]) -> list[Link]:
     """Return the links for blockers that the cluster reported for a queue."""
     return await _Walk(visit).blockers(queue, blockers)
+
+
+async def holder_chains(visit: Visit, task_ids: Sequence[str]) -> list[Link]:
+    """Return what the runs that hold a lock are doing, or waiting for."""
+    walk = _Walk(visit)
+    return [link for one in task_ids for link in await walk.task(one)]
+
+
+def release_remedy(kind: str, name: str, holder: LockHolder | WaitLink) -> Remedy:
+    """Return the button that takes a grant away from its holder."""
+    warning = "The holder may still be working"
+    if holder.task_id:
+        warning = f"Task {holder.task_id} is parked if another holder takes the lock first"
+    fields = {"kind": kind, "name": name, "token": holder.fencing_token}
+    return Remedy(
+        "Release", "lock/release", fields, confirm=f"{warning}. Release its grant anyway?"
+    )
 
 
 def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
@@ -203,7 +222,7 @@ class _Walk:
         if "WORKFLOW_PAUSED" in why.reasons:
             return await self._paused_workflow(task.workflow_id)
         if why.state is TaskState.SUSPENDED:
-            return await self._children(task.waits_for)
+            return await self._children(task.waits_for) + await self._locks(why.blocked_by)
         if "CHILD_BLOCKED" in why.reasons:
             child = re.search(r"its child (t\d+) cannot start", why.summary)
             return await self.task(child[1]) if child else []
@@ -221,6 +240,25 @@ class _Walk:
             kind, _, child = signal.partition(":")
             if kind in {"$task", "$workflow"}:
                 found += await (self.task(child) if kind == "$task" else self.workflow(child))
+        return found
+
+    async def _locks(self, blockers: Sequence[Blocker]) -> list[Link]:
+        found: list[Link] = []
+        names = dict.fromkeys(one.name for one in blockers if one.kind == "lock")
+        for name in [*names][:_MAX_BRANCHES]:
+            link = Link(f"Lock {name}", "You may not read it.", self._url("lock", name=name))
+            try:
+                lock = await self._client.locks.get(name)
+            except PermissionDeniedError:
+                found.append(replace(link, tone="idle", root=True))
+                continue
+            if lock is not None and lock.holders:
+                first = lock.holders[0]
+                who = f"task {first.task_id}" if first.task_id else first.holder or "a session"
+                others = f" and {lock.holder_count - 1} more" if lock.holder_count > 1 else ""
+                remedies = [release_remedy("lock", name, first)]
+                link = replace(link, text=f"It is held by {who}{others}.", remedies=remedies)
+                found += _joined(link, await self.task(first.task_id) if first.task_id else [])
         return found
 
     async def _paused_workflow(self, workflow_id: str) -> list[Link]:

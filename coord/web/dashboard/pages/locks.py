@@ -7,9 +7,10 @@ import asyncio
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from coord.client import LockExplanation, WaitLink
+from coord.client import LockExplanation, LockHolder, LockInfo, LockWaiter, WaitLink
 from coord.client.primitives.listing import Primitive
-from coord.web.dashboard.links import Link, Remedy
+from coord.web.dashboard.explain import holder_chains, release_remedy
+from coord.web.dashboard.links import Link
 from coord.web.dashboard.reading import optional, paged
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Visit
@@ -18,8 +19,8 @@ section = Section()
 
 _LISTED: Final = 50
 _SHOWN_BLOCKERS: Final = 5
+_OTHER_BRANCHES: Final = "The cluster fails one of these waits once no branch can proceed."
 _SEVERAL_TASKS: Final = "If a session runs several tasks, the cycle can still resolve itself."
-_WARNING: Final = "The holder may still be working. Release its grant anyway?"
 
 
 class Kind(NamedTuple):
@@ -74,7 +75,9 @@ async def lock(visit: Visit) -> dict[str, object]:
     if info is not None and info.held and info.waiters:
         why = await optional(visit.client.locks.explain(name, kind=kind.name))
         why = why or LockExplanation(info, (), complete=False)
-    chain = _chain(visit, why) if why is not None and why.lock.waiters else []
+    chain = await _chain(visit, why) if why is not None and why.lock.waiters else []
+    if info is not None and not chain:
+        chain = await holder_chains(visit, _holding_runs(info))
     return {"title": name, "kind": kind, "lock": info, "chain": chain}
 
 
@@ -127,40 +130,47 @@ def _tabs(visit: Visit, current: str) -> list[tuple[str, str, bool]]:
     return [(name.capitalize(), url, name == current) for name, url in urls.items()]
 
 
-def _chain(visit: Visit, why: LockExplanation) -> list[Link]:
+def _holding_runs(info: LockInfo) -> list[str]:
+    return [*dict.fromkeys(one.task_id for one in info.holders[:_SHOWN_BLOCKERS] if one.task_id)]
+
+
+def _subject(one: LockHolder | LockWaiter | WaitLink) -> str:
+    return f"Task {one.task_id}" if one.task_id else one.holder or f"Session {one.session_id}"
+
+
+async def _chain(visit: Visit, why: LockExplanation) -> list[Link]:
     """Return the first waiter, followed by a deadlock cycle or else by the holders."""
     info, cycle = why.lock, why.cycle
     first = info.waiters[0]
-    links = [Link(first.holder or f"Session {first.session_id}", "It is next in line.")]
+    href = visit.url("task", id=first.task_id) if first.task_id else ""
+    links = [Link(_subject(first), "It is next in line.", href)]
     if len(cycle) > 1:
         following = (*cycle[1:], cycle[0])
         links += [_in_cycle(visit, *pair) for pair in zip(cycle, following, strict=True)]
-        return [*links[:-1], replace(links[-1], text=f"{links[-1].text} {_SEVERAL_TASKS}")]
+        caveat = _OTHER_BRANCHES if all(one.task_id for one in cycle) else _SEVERAL_TASKS
+        return [*links[:-1], replace(links[-1], text=f"{links[-1].text} {caveat}")]
     for one in info.holders[:_SHOWN_BLOCKERS]:
+        if one.task_id:
+            continue
         what = f"{one.permits} of {info.limit} permits" if info.limit else f"the {info.kind}"
         until = "stops refreshing it" if one.remaining_ms else "loses its session"
         links.append(
             Link(
-                one.holder or f"Session {one.session_id}",
+                _subject(one),
                 f"It holds {what} until it releases its grant or {until}.",
-                remedies=[_remedy(info.kind, info.name, one.fencing_token)],
+                remedies=[release_remedy(info.kind, info.name, one)],
                 root=True,
             )
         )
-    return links
+    return links + await holder_chains(visit, _holding_runs(info))
 
 
 def _in_cycle(visit: Visit, link: WaitLink, following: WaitLink) -> Link:
     return Link(
-        link.holder or f"Session {link.session_id}",
-        f"Deadlock cycle: its session holds {link.kind} {link.name} and waits for "
-        f"{following.kind} {following.name}.",
+        _subject(link),
+        f"Deadlock cycle: {'it' if link.task_id else 'its session'} holds {link.kind} {link.name} "
+        f"and waits for {following.kind} {following.name}.",
         visit.url("lock", kind=link.kind, name=link.name),
-        [_remedy(link.kind, link.name, link.fencing_token)],
+        [release_remedy(link.kind, link.name, link)],
         tone="bad",
     )
-
-
-def _remedy(kind: str, name: str, token: int) -> Remedy:
-    fields = {"kind": kind, "name": name, "token": token}
-    return Remedy("Release", "lock/release", fields, confirm=_WARNING)

@@ -12,6 +12,7 @@ from coord.client.history.costs import ModelCall
 from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_aside, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.runs.entries import SHOWN_NOTES, adapter_call, is_internal, name_of, note_of
+from coord.client.runs.locks import lock_entry
 from coord.client.runs.tries import try_in
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
@@ -20,6 +21,7 @@ from coord.web.dashboard.timeline import Span
 _TOOL: Final = re.compile(r"(?:.*\.call_)?tool:(.+)")
 _GRAPH_TURN: Final = re.compile(r"langgraph/[0-9a-f]+/(\d{1,9})")
 _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
+_LOCK_REFUSED: Final = re.compile(r"lock (\d+) refused")
 # By the first field of an entry's hint.
 _NOTES: Final = {
     "failed": ("failed", "bad"),
@@ -45,7 +47,7 @@ _STATES: Final = {
 @dataclass(slots=True)
 class Step:
     """A journal entry as it is shown. `kind` is step, model, tool, graph, effect, approval,
-    message, signal or wait."""
+    lock, message, signal or wait."""
 
     entry: JournalEntry
     name: str
@@ -79,6 +81,7 @@ def steps_of(
             step.span = Span(end_ms - took_ms, end_ms, tone)
             at_ms = max(at_ms, end_ms)
     _join_approvals(steps)
+    _join_locks(steps)
     return steps
 
 
@@ -131,6 +134,30 @@ def _join_approvals(steps: Iterable[Step]) -> None:
                 request.note = (
                     verdict_of(entry.detail.encode()) if step.kind == "signal" else step.note
                 )
+
+
+def _join_locks(steps: Iterable[Step]) -> None:
+    """Make one step of a request for a lock and its wait, and show the release as another."""
+    requests: dict[int, Step] = {}
+    ends: dict[int, Step] = {}
+    for step in steps:
+        if lock := lock_entry(step.entry):
+            if lock.name:
+                requests[lock.block] = step
+                step.kind, step.name = "lock", f"lock {lock.name}"
+                if lock.state == "queued":
+                    step.note, step.span = "waiting", step.span._replace(tone="wait")
+            elif request := requests.get(lock.block):
+                if request.note:
+                    request.span = request.span._replace(to_ms=step.entry.written_unix_ms)
+                    request.note = ""
+                step.is_internal = lock.state != "ended"
+                if lock.state == "ended":
+                    step.kind, ends[lock.block] = "lock", step
+        elif (refused := _LOCK_REFUSED.fullmatch(step.name)) and int(refused[1]) in requests:
+            step.kind, step.name = "lock", requests[int(refused[1])].name
+            ends.get(int(refused[1]), step).is_internal = True  # there was nothing to release
+            step.is_internal = step.note != "failed"
 
 
 def verdict_of(decision: bytes) -> str:

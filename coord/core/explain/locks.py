@@ -1,0 +1,114 @@
+"""The locks that a run holds, waits for or has lost.
+
+The holders and the queue of a lock are shown only to a caller who may read the lock, and what a
+holding run does only to one who may read its queue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from coord.core.auth.grants import Grants
+from coord.core.base.access import Thing, Verb
+from coord.core.base.names import Name
+from coord.core.base.sentences import counted, duration_text
+from coord.core.boards.queries import WAITING_FOR
+from coord.core.explain.blockers import sees
+from coord.core.locks.blocks import LOCK_SIGNAL, Block, Stage, block_in, number_in
+from coord.core.locks.of_runs import held_by_block, waiter_of
+from coord.core.locks.state import Waiter, share_count, shares_of, waiter_count
+from coord.core.scheduling.blockers import Blocker
+from coord.core.state import State
+from coord.core.tasks.records import Task
+
+_MAX_SHOWN: Final = 5
+
+
+def awaited_lock(state: State, task: Task, signal: str) -> Blocker | None:
+    """Return the lock that a task waits for with a signal, or None if that is not of a block."""
+    block = state.lock_tables.blocks.rows.get((task.serial, number_in(signal)))
+    if block is None:
+        return None
+    name = block.name[1]
+    when = f"it gets the lock: coord lock explain {name!a}"
+    return Blocker("lock", name, "WAITING", WAITING_FOR + _named(block), when)
+
+
+class LockReport:
+    """Describes locks to one caller. `activity_of` says what a task does, as in "is running"."""
+
+    def __init__(
+        self, state: State, now_ms: int, caller: Grants | None, activity_of: Callable[[Task], str]
+    ) -> None:
+        self._state, self._locks = state, state.lock_tables
+        self._now_ms, self._caller, self._activity_of = now_ms, caller, activity_of
+        self._detailed = 0
+
+    def awaited(self, task: Task, signal: str) -> Blocker | None:
+        """Do the same as `awaited_lock`, and add the position and the holder for the first few."""
+        at, found = (task.serial, number_in(signal)), awaited_lock(self._state, task, signal)
+        if found is None or self._detailed >= _MAX_SHOWN:
+            return found
+        self._detailed += 1
+        waiter = waiter_of(self._locks, at, self._locks.blocks.rows[at])
+        details = [] if waiter is None else self._details(waiter)
+        return found._replace(why=f"{found.why} ({'; '.join(details)})") if details else found
+
+    def of(self, task: Task, described: tuple[str, ...]) -> list[tuple[str, str]]:
+        """Return the reasons and sentences for the blocks of a task, except for those whose signals
+        are `described`."""
+        blocks, found = self._locks.blocks, list[tuple[str, str]]()
+        for at in blocks.of(task.serial):
+            block, signal = blocks.rows[at], f"{LOCK_SIGNAL}{at[1]}"
+            if held_by_block(self._locks, at, block) is not None:
+                count = waiter_count(self._locks, block.name) if self._may_read(block.name) else 0
+                waiters = f" ({counted(count, 'waiter')})" if count else ""
+                found.append(("HOLDS_LOCK", f"it holds {_named(block)}{waiters}"))
+            elif block.stage == Stage.ENTERED:
+                found.append(("LOCK_LOST", self._lost(task, block)))
+            elif not task.finished and signal not in described:
+                blocker = self.awaited(task, signal)
+                assert blocker is not None
+                found.append(("WAITING", blocker.why))
+        more = [(reason, "") for reason, _ in found[_MAX_SHOWN:]]
+        if more:
+            more[0] = more[0][0], f"it uses {counted(len(more), 'more lock')}"
+        return found[:_MAX_SHOWN] + more
+
+    def _lost(self, task: Task, block: Block) -> str:
+        said, who = f"it no longer holds {_named(block)}", "a retry" if task.finished else "it"
+        if self._locks.blocks.is_intact(block):
+            return f"{said}: {who} gets it back unless another holder takes it first"
+        return f"{said}, which another holder has had since: {who} cannot continue in that block"
+
+    def _details(self, waiter: Waiter) -> list[str]:
+        name, found = waiter.lock, list[str]()
+        if self._may_read(name):
+            rank = self._locks.waiters.rank
+            position = rank((name, waiter.ticket)) - rank((name, 0)) + 1
+            found += [f"position {position} of {waiter_count(self._locks, name)}"]
+            found += self._holder(name)
+        if waiter.leaves_at_ms:
+            now_ms = max(self._now_ms, self._state.now_ms) + self._state.ctx.held_ms
+            found.append(f"times out in {duration_text(max(0, waiter.leaves_at_ms - now_ms))}")
+        return found
+
+    def _holder(self, name: Name) -> list[str]:
+        lock = self._locks.locks.get(name) or next(shares_of(self._locks, name), None)
+        if lock is None:
+            return []
+        shares = share_count(self._locks, name)
+        held = f"shared by {shares} holders, the oldest being" if shares > 1 else "held by"
+        if lock.session_id:
+            return [f"{held} {lock.holder!a} of session {lock.session_id}"]
+        task = self._state.tasks.get(block_in(lock.holder)[0])
+        if task is None or not sees(self._caller, task.queue):
+            return [f"{held} another task"]
+        return [f"{held} task {task.task_id}, which {self._activity_of(task)}"]
+
+    def _may_read(self, name: Name) -> bool:
+        return self._caller is None or self._caller.may(Verb.READ, Thing.LOCK, name)
+
+
+def _named(block: Block) -> str:
+    return f"{'shared ' if block.shared else ''}lock {block.name[1]!a}"

@@ -1,0 +1,228 @@
+"""What an operator sees of runs that use `ctx.lock`, and what the tools make of them."""
+
+import asyncio
+import json
+import re
+
+import pytest
+
+from agentnode import Agent, Context, Retry, TaskContext, hours
+from coord.testing import crash_everywhere, explore
+from tests.support.dashboard import dashboard
+from tests.support.offline import replayed, verdicts
+from tests.support.pages import Shell
+
+counter = {"n": 0, "token": 0}
+APPROVAL = "waiting for approval 'change'"
+
+
+def read() -> int:
+    return counter["n"]
+
+
+def write(n: int, grant) -> None:
+    if grant.fencing_token >= counter["token"]:
+        counter.update(n=n, token=grant.fencing_token)
+
+
+def write_unfenced(n: int, grant) -> None:
+    counter["n"] = n
+
+
+def app(*, strict=True):
+    agent = Agent(strict=strict)
+    task = agent.task(retry=Retry(1), retention_ms=hours(9))
+
+    @task
+    async def hold(ctx: Context, names: list[str], wait_ms: int | None = None) -> None:
+        async def inside(names):
+            if not names:
+                await ctx.approve("change", await ctx.step(read))
+                return await ctx.step(str, "changed")
+            name = names[0].removeprefix("shared ")
+            async with ctx.lock(name, shared=name != names[0], wait_ms=wait_ms):
+                return await inside(names[1:])
+
+        await inside(names)
+
+    @task
+    async def crossing(ctx: Context, first: str, second: str) -> None:
+        async def locking():
+            async with ctx.lock(first):
+                await ctx.sleep(5_000)
+                async with ctx.lock(second):
+                    pass
+
+        await asyncio.gather(locking(), ctx.wait("go"))
+
+    return agent, hold, crossing
+
+
+async def start(cluster, task, *args):
+    handle = await task.submit(*args)
+    await cluster.advance(1)
+    return handle
+
+
+async def test_explain_names_the_holder_and_what_it_waits_for(cluster):
+    agent, hold, _ = app()
+    cluster.work(agent)
+    explain = cluster.client.tasks.explain
+    first = (await start(cluster, hold, ["b"])).task_id
+    second = (await start(cluster, hold, ["a", "b"])).task_id
+    await start(cluster, hold, ["b"])
+    last = (await start(cluster, hold, ["a"], 60_000)).task_id
+
+    why = await explain(first)
+    assert why.summary.endswith(f"{APPROVAL}; it holds lock 'b' (2 waiters).")
+    assert why.reasons == ("WAITING", "HOLDS_LOCK")
+    why = await explain(second)
+    assert f"lock 'b' (position 1 of 2; held by task {first}, which is {APPROVAL})" in why.summary
+    assert [(one.kind, one.name) for one in why.blocked_by] == [("lock", "b")]
+    assert re.search(
+        rf"task {second}, which is waiting for lock 'b'; times out in 59 s\)\.$",
+        (await explain(last)).summary,
+    )
+    lock = await cluster.client.locks.get("a")
+    assert (lock.task_id, lock.holders[0].task_id, lock.waiters[0].task_id) == (
+        second,
+        second,
+        last,
+    )
+
+
+async def test_explain_with_sessions_shares_and_many_locks(cluster):
+    agent, hold, _ = app()
+    cluster.work(agent)
+    locks, explain = cluster.client.locks, cluster.client.tasks.explain
+    grant = await locks.acquire("a", holder="t1/2", shared=True)
+    reader = await start(cluster, hold, ["shared a", *"bcdefg"])
+    writer = await start(cluster, hold, ["a"])
+    assert [one.task_id for one in (await locks.get("a")).holders] == ["", reader.task_id]
+    oldest = f"shared by 2 holders, the oldest being 't1/2' of session {grant.session_id}"
+    assert oldest in (await explain(writer.task_id)).summary
+    summary = (await explain(reader.task_id)).summary
+    assert "it holds shared lock 'a' (1 waiter)" in summary
+    assert summary.endswith("it holds lock 'e'; it uses 2 more locks.")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("strict", [True, False])
+async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
+    agent, hold, _ = app(strict=strict)
+    cluster.work(agent)
+    client, run = cluster.client, Shell(cluster.client.endpoints).run
+    holder, waiter = await start(cluster, hold, ["a"]), await start(cluster, hold, ["a"])
+    refused = await start(cluster, hold, ["a"], 500)
+    first, second = holder.task_id, waiter.task_id
+
+    assert re.search(rf"holder:? +task {first}\n", await run("coord lock get a"))
+    assert f"task {first}" in await run("coord lock list")
+    said = await run("coord lock explain a")
+    assert re.search(rf"task {first} \(token \d+\)\n +its handler is {APPROVAL}", said)
+    assert f"1 waiter, in order: task {second}" in said
+    shown = json.loads(await run("coord lock explain a -o json"))
+    assert (shown["task_id"], shown["waiters"][0]["task_id"]) == (first, second)
+    assert APPROVAL in shown["tasks"][first]
+    assert await verdicts(client, agent) == {"continue": 2}
+    assert "stops at" in await replayed(client, agent, second)
+    assert "LockNotAcquiredError" in await replayed(client, agent, refused.task_id)
+
+    released = await run(f"coord lock release a --token {shown['fencing_token']} -o json")
+    assert json.loads(released)["task_id"] == first
+    await cluster.advance(1)
+    why = await client.tasks.explain(first)
+    assert "LOCK_LOST" in why.reasons
+    assert "which another holder has had since" in why.summary
+    assert await verdicts(client, agent) == {"continue": 1, "undecided": 1}
+
+    await holder.decide("change")
+    await cluster.advance(1)
+    summary = (await client.tasks.explain(first)).summary
+    assert summary.startswith(f"Task {first}: it is parked because the run no longer holds lock")
+    assert "with --keep or --rerun" not in summary
+    assert "parks again" in await run(f"coord task resolve {first} --keep --dry-run")
+
+    await waiter.decide("change")
+    await waiter.result()
+    assert "returns the recorded result" in await replayed(client, agent, second)
+    for task_id, states in (second, "queued acquired ended"), (refused.task_id, "queued refused"):
+        entries = json.loads(await run(f"coord task journal {task_id} -o json"))["entries"]
+        found = " ".join(one["state"] for one in entries if one["kind"] == "lock")
+        assert found.startswith(states)
+
+
+async def test_a_cycle_that_other_branches_keep_open_names_the_runs(cluster):
+    agent, _, crossing = app()
+    cluster.work(agent)
+    one, other = await start(cluster, crossing, "a", "b"), await start(cluster, crossing, "b", "a")
+    await cluster.advance(60)
+    said = await Shell(cluster.client.endpoints).run("coord lock explain a")
+    assert f"  task {one.task_id} holds lock a and waits for lock b\n" in said
+    assert f"  task {other.task_id} holds lock b and waits for lock a\n" in said
+
+
+@pytest.mark.slow
+async def test_the_dashboard_leads_from_a_waiter_to_the_approval_of_the_holder():
+    async with dashboard() as d:
+        agent, hold, _ = app()
+        d.cluster.work(agent)
+        holder = await start(d.cluster, hold, ["a"])
+        assert APPROVAL in (await d.get("lock", name="a")).text
+        waiter = await start(d.cluster, hold, ["a"])
+        refused = await start(d.cluster, hold, ["a"], 500)
+        first, second = f"Task {holder.task_id}", f"Task {waiter.task_id}"
+
+        assert (await d.get("locks")).link(holder.task_id).endswith(f"id={holder.task_id}")
+        chain = (await d.get("lock", name="a")).all(".chain")[0]
+        assert chain.texts("strong") == [second, f"{first} · hold"]
+        page = await d.get("task", id=waiter.task_id)
+        chain = page.all(".chain")[0]
+        assert chain.texts("strong") == [f"{second} · hold", "Lock a", f"{first} · hold"]
+        assert "Review change" in chain.text
+        assert page.texts(".tree .name")[1:] == ["lock a waiting"]
+        page = await d.get("task", id=refused.task_id)
+        assert page.texts(".tree .name")[1:] == ["lock a", "lock a failed"]
+
+        await d.press(chain, "Release")
+        await waiter.wait_for_approval("change")
+        await waiter.decide("change")
+        await waiter.result()
+        names = (await d.get("task", id=waiter.task_id)).texts(".tree .name")[1:]
+        assert names == ["lock a", "read", "change approved", "str", "unlock a"]
+
+
+def counting(write, *, is_plain=False):
+    agent = Agent(strict=True)
+
+    async def add(ctx: Context) -> None:
+        async with ctx.lock("counter") as grant:
+            await ctx.step(write, await ctx.step(read) + 1, grant)
+
+    def add_in_thread(ctx: TaskContext) -> None:
+        with ctx.lock("counter") as grant:
+            ctx.step(write, ctx.step(read) + 1, grant)
+
+    task = agent.task(name="add")(add_in_thread if is_plain else add)
+
+    async def scenario(cluster):
+        counter.update(n=0, token=0)
+        cluster.work(agent, workers=2)
+        for handle in [await task.submit() for _ in range(3)]:
+            await handle.result()
+        assert counter["n"] == 3
+
+    return scenario
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_plain", [False, True])
+async def test_a_fenced_counter_survives_every_fault(is_plain):
+    await crash_everywhere(counting(write, is_plain=is_plain))
+    await explore(counting(write, is_plain=is_plain), seconds=30)
+
+
+@pytest.mark.long
+async def test_explore_finds_a_write_that_ignores_the_token():
+    with pytest.raises(AssertionError, match="the worker freezes before step 'write_unfenced'"):
+        await explore(counting(write_unfenced, is_plain=True), seconds=120)
