@@ -21,7 +21,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "restore-uses-up-an-attempt",
         "coord/core/tasks/attempts/leases.py",
-        "if how is SessionEnd.RESTORED:\n        _take_back(ctx, tables, serial, _RESTORED)",
+        "if how is SessionEnd.RESTORED:\n        take_back(ctx, tables, serial, _RESTORED)",
         "if how is SessionEnd.RESTORED:\n        _lose_lease(ctx, tables, serial, Cause(1))",
         _SCENARIOS,
     ),
