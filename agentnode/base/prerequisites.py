@@ -41,7 +41,7 @@ class Prerequisites:
 
     definitions: tuple[WorkflowDefinition, ...] = ()
     rates: Mapping[str, Rate] = field(default_factory=dict)
-    budgets: Mapping[str, int] = field(default_factory=dict)
+    budgets: Mapping[str, LimitBudget] = field(default_factory=dict)
 
     def __bool__(self) -> bool:
         return bool(self.definitions or self.rates or self.budgets)
@@ -80,10 +80,10 @@ async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator
             with declaring(version):
                 await _define_rate(client, name, rate)
             known[name] = (rate, version)
-    for workflow, amount in needed.budgets.items():
+    for workflow, budget in needed.budgets.items():
         if f"{workflow}{BUDGET}" not in known:
-            await _define_budget(client, workflow, amount)
-            known[f"{workflow}{BUDGET}"] = amount
+            await _define_budget(client, workflow, budget)
+            known[f"{workflow}{BUDGET}"] = budget
     try:
         yield
     except NotFoundError:
@@ -122,18 +122,28 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
                 raise
 
 
-async def _define_budget(client: Client, workflow: str, amount: int) -> None:
+async def _define_budget(client: Client, workflow: str, budget: LimitBudget) -> None:
     """Make a limit that holds the budget of each workflow with this name by itself, together with
     all workflows in it. One that exists stays as it is, because somebody may have raised it."""
     name = f"{workflow}{BUDGET}"
     try:
         found = await client.limits.get(name)
     except NotFoundError:
-        await client.limits.set(name, budget=LimitBudget(amount), by=f"workflow:{workflow}")
+        await client.limits.set(name, budget=budget, by=f"workflow:{workflow}")
         return
-    if found.budget is not None and found.budget.amount != amount:
+    if (stored := found.budget) is None:
+        return
+    is_less_strict = budget.hard > stored.hard
+    has_other_months = budget.per and (budget.per, budget.timezone) != (stored.per, stored.timezone)
+    if stored.amount != budget.amount or is_less_strict or has_other_months:
+        declared = f"{budget.amount}{_options_of(budget)}"
         warn_once_per_process(
-            f"workflow {workflow!r} declares a budget of {amount}, but its runs get"
-            f" {found.budget.amount} from the existing limit. To apply the declared budget, run"
-            f" `coord limit set {name} --budget {amount} --by workflow:{workflow}`"
+            f"workflow {workflow!r} declares a budget of {declared}, but its runs get"
+            f" {stored.amount}{_options_of(stored)} from the existing limit. To apply the declared"
+            f" budget, run `coord limit set {name} --budget {declared} --by workflow:{workflow}`"
         )
+
+
+def _options_of(budget: LimitBudget) -> str:
+    zone = f" --timezone {budget.timezone}" if budget.timezone else ""
+    return (f" --per {budget.per}{zone}" if budget.per else "") + (" --hard" if budget.hard else "")

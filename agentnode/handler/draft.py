@@ -11,7 +11,7 @@ from typing import Any, Final, ParamSpec, TypeVar
 from agentnode.base.mistakes import NotInWorkflowError
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
-from coord.client import Rate
+from coord.client import LimitBudget, Rate
 from coord.workflow.builder import WorkflowBuilder
 
 _P = ParamSpec("_P")
@@ -24,7 +24,12 @@ class Draft(WorkflowBuilder):
     `budgets` are as in `Prerequisites`, with those of the workflows in it."""
 
     def __init__(
-        self, name: str, *, budget: int = 0, rates: Mapping[str, Rate] | None = None, **options: Any
+        self,
+        name: str,
+        *,
+        budget: LimitBudget | None = None,
+        rates: Mapping[str, Rate] | None = None,
+        **options: Any,
     ) -> None:
         super().__init__(name, **options)
         self.budget = f"{name}{BUDGET}" if budget else ""

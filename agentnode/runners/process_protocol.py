@@ -23,7 +23,7 @@ from agentnode.base.ports import (
 )
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.handler.workflow_input import Page
-from coord.client import Rate
+from coord.client import LimitBudget, Rate
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition, WorkflowPart
 
 _BYTES = ("payload", "checkpoint")
@@ -172,7 +172,7 @@ def _prerequisites_to_json(needed: Prerequisites) -> dict[str, Any]:
     return {
         "definitions": [message_to_json(one) for one in needed.definitions],
         "rates": {name: asdict(rate) for name, rate in needed.rates.items()},
-        "budgets": {**needed.budgets},
+        "budgets": {name: asdict(budget) for name, budget in needed.budgets.items()},
     }
 
 
@@ -181,7 +181,7 @@ def _prerequisites_from_json(fields: dict[str, Any]) -> Prerequisites:
     return Prerequisites(
         tuple([WorkflowDefinition.FromString(one) for one in definitions]),
         {name: Rate(**rate) for name, rate in fields["rates"].items()},
-        fields["budgets"],
+        {name: LimitBudget(**budget) for name, budget in fields["budgets"].items()},
     )
 
 

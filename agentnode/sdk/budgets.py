@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from decimal import Decimal, InvalidOperation
-from typing import Final
+from typing import Final, Literal
+
+from coord.client import LimitBudget
 
 _MICRO: Final = 1_000_000
 
@@ -15,10 +17,19 @@ class WorkflowBudget:
 
     Tasks report their spending with `ctx.charge("research/budget", micro("0.02"))`, where
     "research" is the workflow's name. Once the budget is exhausted, none of the run's tasks start
-    until you raise it with `coord limit set`.
+    until you raise it with `coord limit set`. The other options are those of
+    `coord.client.LimitBudget`.
     """
 
-    def __init__(self, amount: int = 0, *, usd: str = "") -> None:
+    def __init__(
+        self,
+        amount: int = 0,
+        *,
+        usd: str = "",
+        per: Literal["", "month"] = "",
+        timezone: str = "",
+        hard: bool = False,
+    ) -> None:
         if bool(amount) == bool(usd):
             raise TypeError(
                 "a budget must be WorkflowBudget(100_000), in units of your choice,"
@@ -27,6 +38,7 @@ class WorkflowBudget:
         self.amount = micro(usd) if usd else amount
         if self.amount <= 0:
             raise ValueError("a budget of 0 would prevent any task from starting")
+        self._limit = LimitBudget(self.amount, per=per, timezone=timezone, hard=hard)
 
     def __repr__(self) -> str:
         return f"WorkflowBudget({self.amount})"

@@ -323,7 +323,7 @@ class WorkflowFunction(Generic[P, R]):
     @functools.cached_property
     def _drawn(self) -> tuple[Draft, Node[Any] | None]:
         """The nodes that the function has added, and the one that it returns."""
-        budget = 0 if self._budget is None else self._budget.amount
+        budget = None if self._budget is None else self._budget._limit
         names, kind = self._signature.names, self._signature.annotation
         inputs = {one: TypedInput(one if len(names) > 1 else "*", kind(one), one) for one in names}
         draft = Draft(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+from contextlib import suppress
 from dataclasses import asdict, is_dataclass
 from typing import Final
 
@@ -12,7 +13,7 @@ from coord.client.durations import Duration, to_ms
 from coord.client.paging import Pager
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import NotFoundError, UnimplementedError
+from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask
 from coord.pb import common_pb2
@@ -84,13 +85,21 @@ class Limits:
                 name=name,
                 slots=slots,
                 rate=None if rate is None else pb.Rate(**asdict(rate)),
-                budget=None if budget is None else pb.Budget(**asdict(budget)),
+                budget=None if budget is None else _budget_message(budget),
                 breaker=None if breaker is None else pb.Breaker(**asdict(breaker)),
                 by=by,
                 version=declarer(),
             )
 
         await self._core.write(SET_LIMIT, build, timeout_ms)
+        if budget is not None and (budget.per or budget.hard):
+            with suppress(NotFoundError, PermissionDeniedError):
+                stored = (await self.get(name, timeout_ms=timeout_ms)).budget
+                if stored == LimitBudget(budget.amount, budget.period_ms):
+                    raise UnimplementedError(
+                        f"this node has no monthly or hard budgets, so limit {name!r} was set"
+                        " without those options: upgrade the cluster, and set it again"
+                    )
 
     async def set_key_budget(
         self, name: str, key: str, amount: int | None, *, timeout_ms: Duration | None = None
@@ -150,6 +159,7 @@ class Limits:
         *,
         use: int = 0,
         wait_ms: Duration = 0,
+        for_request: bool = False,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -159,6 +169,9 @@ class Limits:
         `use` is a number that you choose to distinguish a task's concurrent uses of the same limit.
         Repeating a call with the same number acquires nothing more. Raises NotFoundError
         (LIMIT_NOT_FOUND) if the limit does not exist.
+
+        With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
+        Any other limit admits it immediately. `charge` the real cost before you call `give_back`.
         """
         wait_ms = to_ms(wait_ms)
 
@@ -171,6 +184,7 @@ class Limits:
                 use=use,
                 cost=cost,
                 wait_ms=wait_ms,
+                for_request=for_request,
             )
 
         deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
@@ -279,13 +293,13 @@ class Limits:
 
 
 def _limit(info: pb.LimitInfo) -> LimitInfo:
-    rate, budget, one = info.rate, info.budget, info.breaker
+    rate, one = info.rate, info.breaker
     return LimitInfo(
         name=info.name,
         slots=info.slots if info.HasField("slots") else None,
         in_use=info.in_use,
         rate=Rate(rate.count, rate.period_ms, rate.burst) if info.HasField("rate") else None,
-        budget=LimitBudget(budget.amount, budget.period_ms) if info.HasField("budget") else None,
+        budget=_budget(info.budget) if info.HasField("budget") else None,
         spent=info.spent,
         breaker=Breaker(one.failures_permille, one.min_calls, one.open_ms, one.window_ms)
         if info.HasField("breaker")
@@ -296,6 +310,23 @@ def _limit(info: pb.LimitInfo) -> LimitInfo:
         by=info.by,
         keys_in_use=info.keys_in_use,
         changing=info.changing,
+        resets_at_unix_ms=info.resets_at_unix_ms,
+    )
+
+
+def _budget(m: pb.Budget) -> LimitBudget:
+    return LimitBudget(
+        m.amount, m.period_ms, per="month" if m.monthly else "", timezone=m.time_zone, hard=m.hard
+    )
+
+
+def _budget_message(budget: LimitBudget) -> pb.Budget:
+    return pb.Budget(
+        amount=budget.amount,
+        period_ms=budget.period_ms,
+        monthly=budget.per == "month",
+        time_zone=budget.timezone,
+        hard=budget.hard,
     )
 
 
@@ -310,6 +341,7 @@ def _key(info: pb.LimitKeyInfo) -> LimitKey:
         info.budget if info.HasField("budget") else None,
         info.overridden,
         info.blocked,
+        info.resets_at_unix_ms,
     )
 
 

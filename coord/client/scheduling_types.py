@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from typing import Any
+from typing import Any, Literal
 
 from coord.client.durations import Duration, Share, to_ms, to_permille
 from coord.common.records import dataclass
 
 
-def _set_fields(frozen: object, **values: int) -> None:
+def _set_fields(frozen: object, **values: object) -> None:
     for name, value in values.items():
         object.__setattr__(frozen, name, value)
 
@@ -43,13 +43,34 @@ class Charges:
 @dataclass(frozen=True, slots=True, init=False)
 class LimitBudget:
     """The amount that may be spent per period of wall-clock time, in whole units of your choice.
-    With a period of 0, the budget never resets. `Budget` is an alias."""
+    With `per="month"`, it resets on the first of the month in `timezone`, an IANA name that
+    defaults to UTC. With no period, it never resets. A `hard` budget also makes running tasks wait,
+    before each metered model request. `Budget` is an alias."""
 
     amount: int
     period_ms: int = 0
+    per: Literal["", "month"] = ""
+    timezone: str = ""
+    hard: bool = False
 
-    def __init__(self, amount: int, period_ms: Duration = 0) -> None:
-        _set_fields(self, amount=amount, period_ms=to_ms(period_ms))
+    def __init__(
+        self,
+        amount: int,
+        period_ms: Duration = 0,
+        *,
+        per: Literal["", "month"] = "",
+        timezone: str = "",
+        hard: bool = False,
+    ) -> None:
+        if per not in ("", "month"):
+            raise ValueError(f'per must be "month", not {per!r}: for other periods, use period_ms')
+        if per and period_ms:
+            raise ValueError('a budget takes either period_ms or per="month", not both')
+        if timezone and not per:
+            raise ValueError('timezone requires per="month": other periods are counted in UTC')
+        _set_fields(
+            self, amount=amount, period_ms=to_ms(period_ms), per=per, timezone=timezone, hard=hard
+        )
 
 
 Budget = LimitBudget  # its name in released programs
@@ -99,6 +120,7 @@ class LimitInfo:
     by: str = ""  # a task label; the limit applies separately to each of its values (keys)
     keys_in_use: int = 0  # keys held by running tasks
     changing: bool = False  # tasks are being rekeyed, and none start until that finishes
+    resets_at_unix_ms: int = 0  # when the budget next resets; 0 if it never does
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +137,7 @@ class LimitKey:
     budget: int | None = None  # the key's amount per period
     overridden: bool = False  # that amount was set for this key
     blocked: bool = False  # it has no capacity left, or too little for one of its ready tasks
+    resets_at_unix_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

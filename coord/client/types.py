@@ -195,6 +195,7 @@ class ClaimedTask(NamedTuple):
     feeds_cache: bool = False  # its result, or that of a caller, may be cached
     baggage: str = ""  # the request context of the submitter, as a W3C `baggage` header
     hedged: bool = False  # a second copy may run, with its own journal and idempotency keys
+    has_hard_budgets: bool = False  # its namespace has some, so model requests need admission
 
 
 @dataclass(frozen=True, slots=True)

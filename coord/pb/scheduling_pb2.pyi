@@ -69,12 +69,18 @@ class Rate(_message.Message):
     def __init__(self, count: _Optional[int] = ..., period_ms: _Optional[int] = ..., burst: _Optional[int] = ...) -> None: ...
 
 class Budget(_message.Message):
-    __slots__ = ("amount", "period_ms")
+    __slots__ = ("amount", "period_ms", "monthly", "time_zone", "hard")
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    MONTHLY_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    HARD_FIELD_NUMBER: _ClassVar[int]
     amount: int
     period_ms: int
-    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ...) -> None: ...
+    monthly: bool
+    time_zone: str
+    hard: bool
+    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ..., monthly: bool = ..., time_zone: _Optional[str] = ..., hard: bool = ...) -> None: ...
 
 class Breaker(_message.Message):
     __slots__ = ("failures_permille", "min_calls", "open_ms", "window_ms")
@@ -125,7 +131,7 @@ class Needs(_message.Message):
     def __init__(self, requirements: _Optional[_Iterable[_Union[Requirement, _Mapping]]] = ..., resources: _Optional[_Mapping[str, int]] = ..., limits: _Optional[_Mapping[str, int]] = ..., concurrency_key: _Optional[str] = ..., concurrency_limit: _Optional[int] = ..., fairness_key: _Optional[str] = ..., concurrency_strategy: _Optional[_Union[ConcurrencyStrategy, str]] = ..., affinity_key: _Optional[str] = ..., affinity_wait_ms: _Optional[int] = ...) -> None: ...
 
 class SetLimitRequest(_message.Message):
-    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "version")
+    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
@@ -133,6 +139,7 @@ class SetLimitRequest(_message.Message):
     BUDGET_FIELD_NUMBER: _ClassVar[int]
     BREAKER_FIELD_NUMBER: _ClassVar[int]
     BY_FIELD_NUMBER: _ClassVar[int]
+    MONTH_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
@@ -141,8 +148,9 @@ class SetLimitRequest(_message.Message):
     budget: Budget
     breaker: Breaker
     by: str
+    month_offsets: _containers.RepeatedScalarFieldContainer[int]
     version: _deployment_pb2.AppVersion
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., month_offsets: _Optional[_Iterable[int]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
 
 class SetLimitResponse(_message.Message):
     __slots__ = ("header",)
@@ -201,7 +209,7 @@ class PauseLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class TakeLimitRequest(_message.Message):
-    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms")
+    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms", "for_request")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -209,6 +217,7 @@ class TakeLimitRequest(_message.Message):
     USE_FIELD_NUMBER: _ClassVar[int]
     COST_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    FOR_REQUEST_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     fencing_token: int
@@ -216,7 +225,8 @@ class TakeLimitRequest(_message.Message):
     use: int
     cost: int
     wait_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    for_request: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: bool = ...) -> None: ...
 
 class TakeLimitResponse(_message.Message):
     __slots__ = ("header", "taken")
@@ -354,7 +364,7 @@ class ChargeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., uncounted: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LimitInfo(_message.Message):
-    __slots__ = ("name", "slots", "in_use", "rate", "budget", "spent", "breaker", "breaker_state", "paused_ms", "opens_in_ms", "by", "keys_in_use", "changing")
+    __slots__ = ("name", "slots", "in_use", "rate", "budget", "spent", "breaker", "breaker_state", "paused_ms", "opens_in_ms", "by", "keys_in_use", "changing", "resets_at_unix_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     IN_USE_FIELD_NUMBER: _ClassVar[int]
@@ -368,6 +378,7 @@ class LimitInfo(_message.Message):
     BY_FIELD_NUMBER: _ClassVar[int]
     KEYS_IN_USE_FIELD_NUMBER: _ClassVar[int]
     CHANGING_FIELD_NUMBER: _ClassVar[int]
+    RESETS_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     name: str
     slots: int
     in_use: int
@@ -381,10 +392,11 @@ class LimitInfo(_message.Message):
     by: str
     keys_in_use: int
     changing: bool
-    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: bool = ...) -> None: ...
+    resets_at_unix_ms: int
+    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: bool = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class LimitKeyInfo(_message.Message):
-    __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms", "budget", "overridden", "blocked")
+    __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms", "budget", "overridden", "blocked", "resets_at_unix_ms")
     KEY_FIELD_NUMBER: _ClassVar[int]
     IN_USE_FIELD_NUMBER: _ClassVar[int]
     SPENT_FIELD_NUMBER: _ClassVar[int]
@@ -394,6 +406,7 @@ class LimitKeyInfo(_message.Message):
     BUDGET_FIELD_NUMBER: _ClassVar[int]
     OVERRIDDEN_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    RESETS_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     key: str
     in_use: int
     spent: int
@@ -403,7 +416,8 @@ class LimitKeyInfo(_message.Message):
     budget: int
     overridden: bool
     blocked: bool
-    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., budget: _Optional[int] = ..., overridden: bool = ..., blocked: bool = ...) -> None: ...
+    resets_at_unix_ms: int
+    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., budget: _Optional[int] = ..., overridden: bool = ..., blocked: bool = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ListLimitsRequest(_message.Message):
     __slots__ = ("name", "limit", "after_name")

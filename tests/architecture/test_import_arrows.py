@@ -43,6 +43,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.json_counts": (),
     "coord.common.request_defaults": (),
     "coord.common.machine": (),
+    "coord.common.months": ("coord.common.cron",),
     "coord.pb": (),
     "coord.common.pointers": (),
     "coord.common.ratelimit": (),
@@ -105,6 +106,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
     ),
     "coord.node.rpc": (
+        "coord.common.months",
         "coord.common.cron",
         "coord.node.history",
         "coord.common.histogram",
@@ -209,6 +211,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "coord.common.months",
         "coord.embedded",
         "coord.client.embedded_store",
         "coord.storage.backup",

@@ -1528,6 +1528,15 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     first += [(K.CANCEL_TASK, task_pb2.CancelTaskRequest(**latest), CancelTask("t1", "", True))]
     signal = wait_pb2.SignalRequest(name="go", signal_id="one", **latest)
     first += [(K.SIGNAL_TASK, signal, SignalTask("t1", "go", b"", "one", None, True))]
+    plan: Any = {"monthly": True, "time_zone": "Asia/Tokyo", "hard": True}
+    monthly = scheduling_pb2.SetLimitRequest(
+        header=HEADER, name="l", budget={"amount": 6, **plan}, month_offsets=[9]
+    )
+    first += [(K.SET_LIMIT, monthly, SetLimit("l", budget=6, month_offsets=(9,), **plan))]
+    admit = scheduling_pb2.TakeLimitRequest(
+        header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, for_request=True
+    )
+    first += [(K.TAKE_LIMIT, admit, TakeLimit("t1", 2, "l", 3, 4, for_request=True))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

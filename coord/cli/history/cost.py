@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import asdict
-from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
@@ -20,6 +19,7 @@ from coord.cli.remote import Remote, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Cost, CostReport
 from coord.client.history.costs import caveats, charge_rows, gap_text, price_text, unknown_text
+from coord.common.months import month_number, month_start_ms
 from coord.common.terminal.options import whole
 
 _TABLE_ROWS: Final = 50
@@ -66,7 +66,16 @@ async def cost(
         str, typer.Option("--until", metavar="TIME", help="Only calls before then.")
     ] = "",
     month: Annotated[
-        str, typer.Option("--month", metavar="YYYY-MM", help="Only calls in this month, in UTC.")
+        str, typer.Option("--month", metavar="YYYY-MM", help="Only calls in this month.")
+    ] = "",
+    timezone: Annotated[
+        str,
+        typer.Option(
+            "--timezone",
+            metavar="ZONE",
+            help="With --month: the time zone, such as Europe/Berlin.",
+            show_default="UTC",
+        ),
     ] = "",
     queue: Annotated[
         str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
@@ -113,7 +122,7 @@ async def cost(
     table shows what each budget was charged. Totals by model, type, queue and the labels that
     limits use last 400 days, and other queries reach as far back as the history."""
     allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
-    since_ms, until_ms = _period(since, until, month)
+    since_ms, until_ms = _period(since, until, month, timezone)
     prices = parse_prices(price or [], by)
     async with cli.client() as client:
         report = await client.history.cost(
@@ -150,8 +159,10 @@ async def cost(
     show_age(allowed)
 
 
-def _period(since: str, until: str, month: str) -> tuple[int, int]:
+def _period(since: str, until: str, month: str, timezone: str) -> tuple[int, int]:
     if not month:
+        if timezone:
+            raise CommandError("--timezone requires --month", USAGE)
         since_ms, until_ms = bound_ms(since or None, "--since"), bound_ms(until or None, "--until")
         if until_ms and until_ms <= since_ms:
             raise CommandError("--since must be earlier than --until", USAGE)
@@ -160,9 +171,11 @@ def _period(since: str, until: str, month: str) -> tuple[int, int]:
         raise CommandError("--month cannot be combined with --since or --until", USAGE)
     if not re.fullmatch(r"2[0-9]{3}-(0[1-9]|1[0-2])", month):
         raise CommandError(f"--month must look like 2026-01, not {month!r}", USAGE)
-    first = datetime(int(month[:4]), int(month[5:]), 1, tzinfo=UTC)
-    following = (first + timedelta(days=31)).replace(day=1)
-    return int(first.timestamp()) * 1_000, int(following.timestamp()) * 1_000
+    number = month_number(int(month[:4]), int(month[5:]))
+    try:
+        return month_start_ms(number, timezone), month_start_ms(number + 1, timezone)
+    except ValueError as error:
+        raise CommandError(str(error), USAGE) from None
 
 
 def _only(report: CostReport, keys: set[str]) -> CostReport:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
 import time
@@ -13,7 +14,7 @@ import typer
 
 from coord.cli.amounts import AMOUNT, period_ms, rate, unix_ms
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column, note
+from coord.cli.output import Column, note, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.bulk_actions import Yes, confirm
@@ -111,10 +112,27 @@ async def set_limit(
         typer.Option(
             "--per",
             metavar="PERIOD",
-            help="With --budget: the period after which the budget resets, such as 1d.",
+            help="With --budget: the period after which it resets, such as 1d, or month for the "
+            "first of each month.",
             show_default="never resets",
         ),
     ] = "",
+    timezone: Annotated[
+        str,
+        typer.Option(
+            "--timezone",
+            metavar="ZONE",
+            help="With --per month: the time zone, such as Europe/Berlin.",
+            show_default="UTC",
+        ),
+    ] = "",
+    hard: Annotated[
+        bool,
+        typer.Option(
+            "--hard",
+            help="With --budget: also make running tasks wait, before each metered model request.",
+        ),
+    ] = False,
     breaker: Annotated[
         int | None,
         whole(
@@ -190,14 +208,15 @@ async def set_limit(
     Settings that you omit are removed. Current usage and spending are kept, and running tasks are
     not affected. Changing a budget's --per or --by resets its spending, so on a terminal the
     command asks first."""
+    has_settings = any((slots, per_time, burst, per, timezone, hard, breaker, by))
     if amount is not None:
-        if key is not None or budget is not None or any((slots, per_time, burst, per, breaker, by)):
+        if key is not None or budget is not None or has_settings:
             why = "to change other settings, or the amount of one key, use --budget"
             raise CommandError(f"--amount cannot be combined with other settings: {why}", USAGE)
         await _set_amount(cli, name, amount)
         return
     if key is not None:
-        if budget is None or any((slots, per_time, burst, per, breaker, by)):
+        if budget is None or has_settings:
             why = "all other settings belong to the whole limit"
             raise CommandError(f"--key requires --budget and nothing else: {why}", USAGE)
         await _set_key_budget(cli, name, key, budget)
@@ -208,7 +227,9 @@ async def set_limit(
         raise CommandError("specify what to limit: --slots, --rate, --budget or --breaker", USAGE)
     if (burst and not per_time) or (per and budget is None):
         raise CommandError("--burst requires --rate, and --per requires --budget", USAGE)
-    wanted_budget = LimitBudget(budget, period_ms(per, "--per") if per else 0) if budget else None
+    if budget is None and (timezone or hard):
+        raise CommandError("--timezone and --hard require --budget", USAGE)
+    wanted_budget = _budget(budget, per, timezone, hard=hard) if budget else None
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
         before = await _existing(client, name)
@@ -228,6 +249,25 @@ async def set_limit(
     show(cli, after)
 
 
+def _budget(amount: int, per: str, timezone: str, *, hard: bool) -> LimitBudget:
+    if per.strip().lower() == "month":
+        return LimitBudget(amount, per="month", timezone=timezone, hard=hard)
+    if timezone:
+        raise CommandError("--timezone requires --per month: other periods are in UTC", USAGE)
+    if re.fullmatch(r"[\d.\s]*(M|(?i:mo|months?|monthly))\s*", per):
+        raise CommandError(
+            f"--per {per} is not a valid period: use --per month for calendar months, or min for "
+            "minutes, as in --per 1min",
+            USAGE,
+        )
+    return LimitBudget(amount, period_ms(per, "--per") if per else 0, hard=hard)
+
+
+def _period(budget: LimitBudget) -> str:
+    """Return the length of a budget's period; empty if it never resets."""
+    return budget.per or (period_text(budget.period_ms) if budget.period_ms else "")
+
+
 async def _set_amount(cli: Remote, name: str, amount: int) -> None:
     async with cli.client() as client:
         limit = await client.limits.get(name)
@@ -241,7 +281,7 @@ async def _set_amount(cli: Remote, name: str, amount: int) -> None:
 def _confirm_reset(cli: Remote, before: LimitInfo, budget: LimitBudget | None, by: str) -> None:
     """Ask before a change that discards what a budget has spent."""
     old = before.budget
-    if old is None or (budget is not None and (before.by, old.period_ms) == (by, budget.period_ms)):
+    if old is None or (budget is not None and (before.by, _period(old)) == (by, _period(budget))):
         return
     note(f"limit {before.name!r} has {_describe(old, before.by)}")
     note(f"it would have {_describe(budget, by)}, and its spending would be discarded")
@@ -252,7 +292,7 @@ def _confirm_reset(cli: Remote, before: LimitInfo, budget: LimitBudget | None, b
 def _describe(budget: LimitBudget | None, by: str) -> str:
     if budget is None:
         return "no budget"
-    period = f"per {period_text(budget.period_ms)}" if budget.period_ms else "that never resets"
+    period = f"per {_period(budget)}" if _period(budget) else "that never resets"
     scope = f"for each value of {by!r}" if by else "shared by all tasks"
     return f"a budget of {budget.amount:,} {period}, {scope}"
 
@@ -269,8 +309,13 @@ def _warn_of_losses(before: LimitInfo, after: LimitInfo) -> None:
         if getattr(before, part) and not getattr(after, part):
             note(f"warning: --{part} was not repeated, so that setting was removed")
     old, new = before.budget, after.budget
-    if old and new and (before.by, old.period_ms) != (after.by, new.period_ms):
+    if not (old and new):
+        return
+    if (before.by, _period(old)) != (after.by, _period(new)):
         note("warning: --by or --per has changed, so spending starts again at 0")
+    for part in ("timezone", "hard"):
+        if getattr(old, part) and not getattr(new, part):
+            note(f"warning: --{part} was not repeated, so that setting was removed")
 
 
 @remote(app, "unset")
@@ -410,14 +455,18 @@ def show(cli: Remote, limit: LimitInfo) -> None:
     if cli.out.is_json:
         cli.out.json(limit_json(limit))
     else:
-        cli.out.facts(limit_facts(limit))
+        cli.out.facts(limit_facts(limit) | _reset_fact(limit))
 
 
 def show_key(cli: Remote, key: LimitKey) -> None:
     if cli.out.is_json:
         cli.out.json(asdict(key))
     else:
-        cli.out.facts(key_facts(key))
+        cli.out.facts(key_facts(key) | _reset_fact(key))
+
+
+def _reset_fact(limit: LimitInfo | LimitKey) -> dict[str, object]:
+    return {"resets": utc_time(limit.resets_at_unix_ms)} if limit.resets_at_unix_ms else {}
 
 
 def limit_json(limit: LimitInfo) -> dict[str, Any]:
@@ -429,7 +478,15 @@ def limit_json(limit: LimitInfo) -> dict[str, Any]:
         "in_use": limit.in_use,
         "rate": rate and {"count": rate.count, "period_ms": rate.period_ms, "burst": rate.burst},
         "budget": budget
-        and {"amount": budget.amount, "period_ms": budget.period_ms, "spent": limit.spent},
+        and {
+            "amount": budget.amount,
+            "period_ms": budget.period_ms,
+            "per": budget.per or None,
+            "timezone": budget.timezone or None,
+            "hard": budget.hard,
+            "spent": limit.spent,
+            "resets_at_unix_ms": limit.resets_at_unix_ms,
+        },
         "breaker": breaker
         and {
             "state": limit.breaker_state,
@@ -509,5 +566,6 @@ def rate_text(rate: Rate) -> str:
 
 
 def budget_text(budget: LimitBudget, spent: int | None) -> str:
-    per = f" per {period_text(budget.period_ms)}" if budget.period_ms else ""
+    per = f" per {_period(budget)}" if _period(budget) else ""
+    per += (f" ({budget.timezone})" if budget.timezone else "") + (", hard" if budget.hard else "")
     return f"{'' if spent is None else f'{spent} of '}{budget.amount}{per}"

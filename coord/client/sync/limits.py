@@ -96,6 +96,7 @@ class Limits:
         *,
         use: int = 0,
         wait_ms: Duration = 0,
+        for_request: bool = False,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -104,9 +105,21 @@ class Limits:
 
         `use` is a number that you choose to distinguish a task's concurrent uses of the same limit.
         Repeating a call with the same number acquires nothing more. Raises NotFoundError
-        (LIMIT_NOT_FOUND) if the limit does not exist."""
+        (LIMIT_NOT_FOUND) if the limit does not exist.
+
+        With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
+        Any other limit admits it immediately. `charge` the real cost before you call
+        `give_back`."""
         return self._loop.run(
-            self._inner.take(task, name, cost, use=use, wait_ms=wait_ms, timeout_ms=timeout_ms)
+            self._inner.take(
+                task,
+                name,
+                cost,
+                use=use,
+                wait_ms=wait_ms,
+                for_request=for_request,
+                timeout_ms=timeout_ms,
+            )
         )
 
     def give_back(

@@ -284,6 +284,7 @@ def claimed_task(
         task.feeds_cache,
         task.baggage,
         task.hedged,
+        task.has_hard_budgets,
     )
 
 

@@ -109,7 +109,8 @@ new level. The level never goes down.
               a child workflow records that its input lacks such a result;
               an erasure aborts retried handlers, and does not wait for an emptied journal;
               a purge releases child workflows in the order of their nodes
-    level 11  every reader of a result that was deleted with its queue fails;
+    level 11  budgets can be monthly, and hard ones admit each model request;
+              every reader of a result that was deleted with its queue fails;
               a task that precedes its declaration gets options from arguments that are on disk;
               locks that belong to runs
 

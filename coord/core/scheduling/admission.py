@@ -186,6 +186,15 @@ def start_use(
     _note_start(ctx, tables, at, key, cost, user)
 
 
+def reserve(
+    ctx: Context, tables: SchedulingTables, at: Name, key: KeyName | None, cost: int
+) -> None:
+    """Hold a part of a budget until `end_use`. Unlike `start_use`, this bypasses its breaker."""
+    hold_use(tables, at, cost)
+    if key is not None:
+        keys.reserve(ctx, tables, key, cost)
+
+
 def _note_start(
     ctx: Context, tables: SchedulingTables, at: Name, key: KeyName | None, cost: int, user: int
 ) -> None:

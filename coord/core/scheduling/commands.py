@@ -39,7 +39,7 @@ from coord.core.scheduling.errors import SENTENCES, limit_has_no_keys, limit_not
 from coord.core.scheduling.invariants import check
 from coord.core.scheduling.limits import limits, rates
 from coord.core.scheduling.limits.breakers import Breaker
-from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.budgets import PLANS_LEVEL, LimitBudget
 from coord.core.scheduling.limits.keys import (
     begin_rekeying,
     look,
@@ -48,6 +48,7 @@ from coord.core.scheduling.limits.keys import (
     refresh_first_keys,
 )
 from coord.core.scheduling.limits.limits import Limit
+from coord.core.scheduling.limits.months import MAX_OFFSET_HOURS, MAX_OFFSETS, Months
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
 from coord.core.scheduling.overrides import SET_KEY_BUDGET, check_overrides_kept, drop_overrides
@@ -56,6 +57,7 @@ from coord.core.scheduling.state import (
     WORKER,
     SchedulingEvent,
     SchedulingTables,
+    index_limit,
     make_tables,
     tables_size,
     worker_for_edit,
@@ -103,6 +105,10 @@ class SetLimit:
     window_ms: int = 0
     by: str = ""  # the label of tasks that tells the keys of the limit apart; none: it has no keys
     version: AppVersion | None = field(default=None, hash=False)  # that declares it
+    monthly: bool = False  # the periods of the budget are the months of `time_zone`
+    time_zone: str = ""
+    month_offsets: tuple[int, ...] = field(default=(), hash=False)  # see `Months`
+    hard: bool = False
 
 
 def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
@@ -136,9 +142,23 @@ def _validate_budget(command: SetLimit) -> Rejected | None:
     """A budget counts its own units, and tasks say what they cost only once."""
     if command.slots is not None or command.has_rate:
         return invalid("budget", "a limit with a budget has neither slots nor a rate: use another")
-    return _at_least_one("budget", command.budget or 0, MAX_AMOUNT) or check_range(
-        "budget_period_ms", command.budget_period_ms, 0, LIMITS.max_duration_ms
+    if command.monthly and command.budget_period_ms:
+        return invalid("budget", "a budget is either monthly or has a period_ms: remove one")
+    if command.time_zone and not command.monthly:
+        return invalid("time_zone", "only a monthly budget has a time zone")
+    offsets = command.month_offsets
+    if len(offsets) > MAX_OFFSETS or any(abs(one) > MAX_OFFSET_HOURS for one in offsets):
+        return invalid("month_offsets", "month_offsets is set by the leader: leave it empty")
+    return (
+        _at_least_one("budget", command.budget or 0, MAX_AMOUNT)
+        or check_range("budget_period_ms", command.budget_period_ms, 0, LIMITS.max_duration_ms)
+        or validate_name("time_zone", command.time_zone, empty_allowed=True)
     )
+
+
+def _without_plan(command: SetLimit) -> None:
+    command.monthly = command.hard = False
+    command.time_zone, command.month_offsets = "", ()
 
 
 def _validate_breaker(command: SetLimit) -> Rejected | None:
@@ -189,6 +209,7 @@ def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Reje
         _set_keyed(ctx, tables, limit, wanted)
     else:
         limits.adopt(limit, wanted, ctx.now_ms)
+    index_limit(tables, name)
     ctx.announce(SchedulingEvent.LIMIT_FREED, name)
     return Done(ctx.next_revision())
 
@@ -218,7 +239,9 @@ def limit_in(name: Name, command: SetLimit) -> Limit:
         burst = command.burst or rates.default_burst(count, period_ms)
         limit.rate = Rate(count, period_ms, burst)
     if command.budget is not None:
-        limit.budget = LimitBudget(command.budget, command.budget_period_ms)
+        limit.budget = LimitBudget(command.budget, command.budget_period_ms, is_hard=command.hard)
+        if command.monthly:
+            limit.budget.months = Months(command.time_zone, command.month_offsets or (0,))
     if command.has_breaker:
         numbers = (command.min_calls, command.open_ms, command.window_ms)
         limit.breaker = Breaker(command.failures_permille, *numbers)
@@ -234,6 +257,7 @@ SET_LIMIT: Final = CommandSpec(
     trims=(
         Trim(legacy.KEYS_LEVEL, legacy.without_label),
         Trim(DECLARATIONS_LEVEL, without_declarer, optional=True),
+        Trim(PLANS_LEVEL, _without_plan),
     ),
 )
 
@@ -255,6 +279,7 @@ def _delete_limit(ctx: Context, tables: SchedulingTables, command: DeleteLimit) 
         return limit_not_found(command.name)
     limit = tables.limits.remove(name)
     drop_overrides(tables, limit)
+    index_limit(tables, name)
     if limit.by:
         begin_rekeying(ctx, tables, name, limit.by)
     ctx.announce(SchedulingEvent.LIMIT_FREED, name)
@@ -461,6 +486,8 @@ def _rebuild(ctx: Context, tables: SchedulingTables) -> None:
         known_session(tables.sessions, session_id)
         tables.workers_size += worker_size(worker)
         tables.sessions.hold(session_id, WORKER, session_id)
+    for name in tables.limits:
+        index_limit(tables, name)
     rebuild_keys(ctx, tables)
 
 

@@ -16,6 +16,9 @@ def check(state: State) -> None:
         breaker = limit.breaker
         closed = breaker is None or breaker.opens_at_ms > 0 or not breaker.probe
         invariant(closed, "only a breaker that is not closed has a probe", limit)
+    hard = {name for name, one in tables.limits.items() if one.budget and one.budget.is_hard}
+    indexed = {(space, name) for space, names in tables.hard_budgets.items() for name in names}
+    invariant(hard == indexed, "hard budgets", (hard, indexed))
     for session_id, worker in tables.workers.items():
         owner = state.sessions.get(session_id)
         held = owner is not None and session_id in held_by(owner, WORKER)

@@ -38,6 +38,7 @@ class LimitInfo(NamedTuple):
     opens_in_ms: int
     keys_in_use: int = 0
     changing: bool = False
+    resets_at_unix_ms: int = 0
 
 
 class KeyInfo(NamedTuple):
@@ -52,6 +53,7 @@ class KeyInfo(NamedTuple):
     budget: int | None = None
     overridden: bool = False
     blocked: bool = False
+    resets_at_unix_ms: int = 0
 
 
 class ResourceInfo(NamedTuple):
@@ -105,6 +107,7 @@ def limit_info(state: State, limit: Limit, now_ms: int) -> LimitInfo:
         _opens_in_ms(keys.obstacles_of(tables, limit, at, 1)),
         tables.keys_in_use.get(limit.name, 0),
         keys.is_sorting(tables, limit),
+        _resets_at_ms(limit, at),
     )
 
 
@@ -132,7 +135,12 @@ def key_info(state: State, limit: Limit, value: str, now_ms: int) -> KeyInfo:
         None if own.budget is None else own.budget.amount,
         name in tables.overrides,
         _is_blocked(tables, name, at),
+        _resets_at_ms(own, at),
     )
+
+
+def _resets_at_ms(limit: Limit, at: Moment) -> int:
+    return 0 if limit.budget is None else budgets.end_of_period(limit.budget, at.wall_ms) or 0
 
 
 def _is_blocked(tables: SchedulingTables, name: KeyName, at: Moment) -> bool:

@@ -60,6 +60,7 @@ class SchedulingTables:
     __slots__ = (
         "accounts",
         "floors",
+        "hard_budgets",
         "in_use",
         "keyed",
         "keys",
@@ -102,6 +103,7 @@ class SchedulingTables:
         self.keyed: dict[Name, None] = {}  # limits that have keys, or had them until now
         self.keys: dict[KeyName, Key] = {}  # those that ready tasks need
         self.overridden: dict[Name, int] = {}  # the number of overrides of a limit; never 0
+        self.hard_budgets: dict[str, set[str]] = {}  # their names by namespace; never empty
         self.keys_in_use: dict[Name, int] = {}  # how many keys of a limit running tasks have
         # What running tasks have of named limits, whether these exist or not; none is 0.
         self.in_use: dict[Name, int] = {}
@@ -126,6 +128,17 @@ class SchedulingTables:
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> SchedulingTables:
     """Make the tables. Workers are sessions."""
     return SchedulingTables(parts["sessions"])
+
+
+def index_limit(tables: SchedulingTables, name: Name) -> None:
+    """Update `hard_budgets` for a limit that was set, deleted or restored."""
+    limit, names = tables.limits.get(name), tables.hard_budgets.setdefault(name[0], set())
+    if limit is not None and limit.budget is not None and limit.budget.is_hard:
+        names.add(name[1])
+    else:
+        names.discard(name[1])
+    if not names:
+        del tables.hard_budgets[name[0]]
 
 
 def forget_turns(tables: SchedulingTables, queue: Name) -> None:

@@ -73,10 +73,16 @@ NO_HINTS: Final = Hints(0, 0, 0)
 
 class LimitUse(NamedTuple):
     """What a running task has taken of a named limit. `since` is the revision at which it did, by
-    which a breaker recognizes it."""
+    which a breaker recognizes it. With `is_request`, it is reserved for a model request."""
 
     cost: int
     since: int
+    is_request: bool = False
+
+    @property
+    def estimate(self) -> int:
+        """What a budget is charged unless the worker reports otherwise. A request has its own."""
+        return 0 if self.is_request else self.cost
 
 
 class LastAttempt(NamedTuple):
@@ -266,12 +272,16 @@ def _lease_row(lease: Lease) -> Row:
         lease.progress_due_at_ms,
     )
     if lease.uses or lease.pinned or lease.dialect:
-        uses = tuple([(*key, *use) for key, use in sorted((lease.uses or {}).items())])
+        uses = tuple([_use_row(key, use) for key, use in sorted((lease.uses or {}).items())])
         row_with_uses = (*row, lease.charged, uses)
         if lease.dialect:
             return (*row_with_uses, lease.pinned, lease.dialect)
         return (*row_with_uses, lease.pinned) if lease.pinned else row_with_uses
     return (*row, lease.charged) if lease.charged else row
+
+
+def _use_row(key: UseKey, use: LimitUse) -> Row:
+    return (*key, *use) if use.is_request else (*key, use.cost, use.since)
 
 
 def _lease_in(row: GivenRow) -> Lease:
@@ -283,7 +293,7 @@ def _lease_in(row: GivenRow) -> Lease:
     if len(row) > 9:
         lease.dialect = _shared(row[9])
     if len(row) > 7 and row[7]:
-        lease.uses = {(name, number): LimitUse(cost, since) for name, number, cost, since in row[7]}
+        lease.uses = {(name, number): LimitUse(*use) for name, number, *use in row[7]}
     return lease
 
 

@@ -22,6 +22,7 @@ from coord.core.scheduling.needs import Needs, with_costs, with_rejections
 from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts import reservations
+from coord.core.tasks.attempts.hard_budgets import await_refused, stop_awaiting
 from coord.core.tasks.attempts.model_calls import REQUESTS_LEVEL
 from coord.core.tasks.attempts.requests import settle_lease
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
@@ -207,7 +208,9 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
     if lease.charged:
         reservations.settle_tenant(ctx, tables, queue, task, lease)
     if task.spending is not None:
+        stop_awaiting(tables, task)
         reservations.carry_over(ctx, tables, queue, task)
+        await_refused(ctx, tables, queue, task, continues=lease.result is Result.RETURNED)
     if ctx.level >= HANDOVER_LEVEL and lease.result is not _SUCCESS:
         _note_last_attempt(ctx, task, lease)
     if task.needs is not None and task.given_back is None and is_kept_from_workers(task):
@@ -252,7 +255,8 @@ def _end_uses(
     for (name, _), use in sorted(uses.items()):
         at = (task.queue[0], name)
         key = key_for(tables.scheduling, at, task)
-        admission.end_use(ctx, tables.scheduling, at, key, use.cost, use.since, ending)
+        own = reservations.ending_of_request(name) if use.is_request else ending
+        admission.end_use(ctx, tables.scheduling, at, key, use.cost, use.since, own)
 
 
 def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

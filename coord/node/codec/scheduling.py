@@ -14,6 +14,7 @@ from coord.core.scheduling.commands import (
     SetWorker,
 )
 from coord.core.scheduling.limits.keys import OVERRIDES_LEVEL
+from coord.core.scheduling.limits.months import MAX_OFFSETS
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.tasks.attempts.model_calls import MAX_CALLS, ReportedCall
@@ -99,6 +100,10 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
         open_ms=breaker.open_ms,
         window_ms=breaker.window_ms,
         by=m.by,
+        monthly=budget.monthly,
+        time_zone=budget.time_zone,
+        month_offsets=tuple(m.month_offsets[: MAX_OFFSETS + 1]),  # enough to be refused
+        hard=budget.hard,
     )
 
 
@@ -107,7 +112,7 @@ def _pause_limit(m: pb.PauseLimitRequest) -> PauseLimit:
 
 
 def _take_limit(m: pb.TakeLimitRequest) -> TakeLimit:
-    return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost)
+    return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost, m.for_request)
 
 
 def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:

@@ -9,13 +9,13 @@ import pytest
 from agentnode.base.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.runners.process_protocol import outcome_from_json, outcome_to_json
-from coord.client import Rate
+from coord.client import LimitBudget, Rate
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 
 _NEEDED = Prerequisites(
     (WorkflowDefinition(name="inner"), WorkflowDefinition(name="outer")),
     {"q/search": Rate(5, burst=2)},
-    {"outer": 100},
+    {"outer": LimitBudget(100, per="month", timezone="Asia/Tokyo", hard=True)},
 )
 
 

@@ -107,6 +107,7 @@ MAY_CHANGE = {
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),
+    (SetLimit, "month_offsets"),
     # A 0.3.0 node does not decode this field, and must compute the same digest.
     *((command, "version") for command in (PutSchedule, SetAgent, SetLimit)),
     # A repetition may come from another span.

@@ -8,34 +8,74 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.records import dataclass
-from coord.core.base.table import Row
+from coord.core.base.table import GivenRow, Row
+from coord.core.scheduling.limits.months import Months
+
+PLANS_LEVEL: Final = 11
+"""The feature level of monthly and hard budgets."""
 
 _MOST: Final = 1 << 62  # rows hold 64 bits
 
 
 @dataclass(slots=True)
 class LimitBudget:
-    """`amount` for each period of wall time, or for ever if `period_ms` is 0. `period`: the number
-    of the present one; wall time may go back, the period does not."""
+    """`amount` for each period of wall time: `period_ms`, or one of the `months`. With neither, it
+    never resets. `period`: the number of the present one; wall time may go back, the period does
+    not. See `coord.core.tasks.attempts.hard_budgets` for `is_hard`."""
 
     amount: int
     period_ms: int
     period: int = 0
     spent: int = 0
     published_at: int | None = None  # the `amount` that an event has reported as exhausted
+    months: Months | None = None
+    is_hard: bool = False
 
 
 def budget_row(budget: LimitBudget) -> Row:
     """The budget as a part of a row."""
     row = (budget.amount, budget.period_ms, budget.period, budget.spent)
+    if budget.months is not None or budget.is_hard:
+        return (*row, budget.published_at, budget.months and tuple(budget.months), budget.is_hard)
     return row if budget.published_at is None else (*row, budget.published_at)
+
+
+def budget_in(row: GivenRow) -> LimitBudget:
+    """Decode `budget_row`."""
+    budget = LimitBudget(*row)
+    if budget.months is not None:
+        budget.months = Months(row[5][0], tuple(row[5][1]))
+    return budget
+
+
+def adopted(old: LimitBudget | None, wanted: LimitBudget) -> LimitBudget:
+    """Return a budget with the wanted settings. It keeps the old one's spending if their periods
+    are of the same length, which months are in every time zone."""
+    new = LimitBudget(wanted.amount, wanted.period_ms, months=wanted.months, is_hard=wanted.is_hard)
+    if old is not None and (old.period_ms, not old.months) == (new.period_ms, not new.months):
+        new.period, new.spent, new.published_at = old.period, old.spent, old.published_at
+    return new
+
+
+def period_at(budget: LimitBudget, wall_ms: int) -> int:
+    """Return the number of the period that a wall time is in; 0 if the budget never resets."""
+    if budget.months is not None:
+        return budget.months.month_at(wall_ms)
+    return wall_ms // budget.period_ms if budget.period_ms else 0
+
+
+def end_of_period(budget: LimitBudget, wall_ms: int = 0) -> int | None:
+    """Return the wall time at which the budget's period ends, or that of `wall_ms` if it is a later
+    one. None if the budget never resets."""
+    following = max(budget.period, period_at(budget, wall_ms)) + 1
+    if budget.months is not None:
+        return budget.months.start_ms(following)
+    return following * budget.period_ms if budget.period_ms else None
 
 
 def spent_at(budget: LimitBudget, wall_ms: int) -> int:
     """Return what is spent of the period that this wall time is in."""
-    if budget.period_ms and wall_ms // budget.period_ms > budget.period:
-        return 0
-    return budget.spent
+    return 0 if period_at(budget, wall_ms) > budget.period else budget.spent
 
 
 def room(budget: LimitBudget, wall_ms: int, reserved: int, cost: int) -> int:
@@ -48,9 +88,7 @@ def opens_at_wall_ms(budget: LimitBudget, reserved: int, cost: int) -> int | Non
 
     None if that does not help: running tasks have reserved too much, or the budget has no
     periods."""
-    if not budget.period_ms or budget.amount - reserved < cost:
-        return None
-    return (budget.period + 1) * budget.period_ms
+    return None if budget.amount - reserved < cost else end_of_period(budget)
 
 
 def charge(budget: LimitBudget, wall_ms: int, amount: int) -> None:
@@ -61,7 +99,7 @@ def charge(budget: LimitBudget, wall_ms: int, amount: int) -> None:
 
 def turn_over(budget: LimitBudget, wall_ms: int) -> None:
     """Begin the period that this wall time is in, unless a later one has begun."""
-    if budget.period_ms and wall_ms // budget.period_ms > budget.period:
-        budget.period = wall_ms // budget.period_ms
+    if (period := period_at(budget, wall_ms)) > budget.period:
+        budget.period = period
         budget.spent = 0
         budget.published_at = None

@@ -175,7 +175,7 @@ def _wanted_for(tables: SchedulingTables, name: KeyName) -> Limit:
     limit, amount = _wanted(tables, name[0]), tables.overrides.get(name)
     if amount is None or limit.budget is None:
         return limit
-    return replace(limit, budget=budgets.LimitBudget(amount, limit.budget.period_ms))
+    return replace(limit, budget=replace(budgets.adopted(None, limit.budget), amount=amount))
 
 
 def is_beyond(tables: SchedulingTables, limit: Limit, name: KeyName | None, cost: int) -> bool:
@@ -202,6 +202,12 @@ def take(ctx: Context, tables: SchedulingTables, name: KeyName, cost: int, user:
     key = _open(ctx, tables, name)
     hold(tables, key, cost)
     limits.take(key.limit, Moment(ctx.now_ms, ctx.wall_ms), user, cost)
+    look(ctx, tables, name)
+
+
+def reserve(ctx: Context, tables: SchedulingTables, name: KeyName, cost: int) -> None:
+    """See `coord.core.scheduling.admission.reserve`."""
+    hold(tables, _open(ctx, tables, name), cost)
     look(ctx, tables, name)
 
 
@@ -446,8 +452,8 @@ def _arm(ctx: Context, key: LimitKey, look_ms: int) -> None:
         else:
             ctx.timers.disarm(KEY_TIMER, key.name)
     budget = key.limit.budget
-    if budget is not None and budget.period_ms:
-        ctx.wall_timers.arm(KEY_TIMER, key.name, (budget.period + 1) * budget.period_ms)
+    if budget is not None and (ends_ms := budgets.end_of_period(budget)) is not None:
+        ctx.wall_timers.arm(KEY_TIMER, key.name, ends_ms)
 
 
 # ---- restored states

@@ -83,7 +83,7 @@ def limit_with(name: Name, parts: GivenRow) -> Limit:
         name,
         slots,
         rate and rates.rate_in(rate),
-        budget and LimitBudget(*budget),
+        budget and budgets.budget_in(budget),
         breaker and breakers.breaker_in(breaker),
         paused_until_ms,
     )
@@ -99,7 +99,7 @@ def _numbers(limit: Limit) -> Row:
     return (
         limit.slots,
         rate and (rate.count, rate.period_ms, rate.burst),
-        budget and (budget.amount, budget.period_ms),
+        budget and (budget.amount, budget.period_ms, budget.months, budget.is_hard),
         breaker and numbers_of(breaker),
     )
 
@@ -113,10 +113,7 @@ def adopt(limit: Limit, wanted: Limit, now_ms: int) -> None:
         limit.rate = None
     else:
         limit.rate = rates.changed(limit.rate, now_ms, rate.count, rate.period_ms, rate.burst)
-    if budget is None or limit.budget is None or limit.budget.period_ms != budget.period_ms:
-        limit.budget = budget and LimitBudget(budget.amount, budget.period_ms)
-    else:
-        limit.budget.amount = budget.amount
+    limit.budget = budget and budgets.adopted(limit.budget, budget)
     if breaker is None:
         limit.breaker = None
     elif limit.breaker is None or numbers_of(limit.breaker) != numbers_of(breaker):

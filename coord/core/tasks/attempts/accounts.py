@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
 from coord.core.scheduling import admission
+from coord.core.scheduling.limits.budgets import period_at
 from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.tenants import FairnessCharge
@@ -33,15 +34,7 @@ class Accounts:
 
     def may_charge(self, name: str) -> bool:
         """Return whether the task has a budget of this name that the reporting worker may use."""
-        task, caller = self.task, self.ctx.caller
-        at = (task.queue[0], name)
-        limit = self.tables.scheduling.limits.get(at)
-        if limit is None or limit.budget is None:
-            return False
-        if name in dict(reserved_limits(task)):
-            return True
-        may_use = caller is None or caller.may(Verb.USE, Thing.LIMIT, at)
-        return may_use and not _is_foreign(limit, task)
+        return may_charge(self.ctx, self.tables, self.task, name)
 
     def is_tenants(self, name: str) -> bool:
         """Return whether the task's queue charges tenants by this name."""
@@ -93,8 +86,19 @@ class Accounts:
         limit = self.tables.scheduling.limits.get((self.task.queue[0], name))
         if limit is None or limit.budget is None:
             return False
-        period_ms = limit.budget.period_ms
-        return not period_ms or wall_ms // period_ms == self.ctx.wall_ms // period_ms
+        return period_at(limit.budget, wall_ms) == period_at(limit.budget, self.ctx.wall_ms)
+
+
+def may_charge(ctx: Context, tables: TaskTables, task: Task, name: str) -> bool:
+    """Return whether a task has a budget of this name that the caller may use."""
+    at = (task.queue[0], name)
+    limit = tables.scheduling.limits.get(at)
+    if limit is None or limit.budget is None:
+        return False
+    if name in dict(reserved_limits(task)):
+        return True
+    may_use = ctx.caller is None or ctx.caller.may(Verb.USE, Thing.LIMIT, at)
+    return may_use and not _is_foreign(limit, task)
 
 
 def has_budget(tables: TaskTables, task: Task, name: str) -> bool:

@@ -258,7 +258,7 @@ def _final_bookings(ctx: Context, tables: TaskTables, task: Task, lease: Lease) 
     ending = reservations.ending_of_uses(task, lease)
     for (name, _), use in (lease.uses or {}).items():
         if has_budget(tables, task, name):
-            estimates[name] = estimates.get(name, 0) + ending.charge_for(name, use.cost)
+            estimates[name] = estimates.get(name, 0) + ending.charge_for(name, use.estimate)
     bookings = other_charges(CallKind.CHARGE, given, ctx.wall_ms)
     record = None if task.spending is None else task.spending.leases.get(task.token)
     if record is not None and record.assumed:

@@ -88,7 +88,8 @@ def final_charges(task: Task, lease: Lease) -> Mapping[str, int] | None:
     """Return the amounts that replace estimates when a lease ends. Reported ones are paid."""
     if task.spending is None:
         return lease.charges
-    return {**dict.fromkeys(task.spending.names, 0), **(lease.charges or {})}
+    paid = (*task.spending.names, *task.spending.awaited)
+    return {**dict.fromkeys(paid, 0), **(lease.charges or {})}
 
 
 def ending_of(task: Task, lease: Lease) -> Ending:
@@ -100,6 +101,11 @@ def ending_of_uses(task: Task, lease: Lease) -> Ending:
     """Return how it ends for those that the task has taken and still holds."""
     paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
     return Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
+
+
+def ending_of_request(name: str) -> Ending:
+    """Return how the reservation of a model request ends: its cost is charged separately."""
+    return Ending(Result.NONE, {name: 0})
 
 
 def waive_estimates(ctx: Context, task: Task, lease: Lease) -> None:
@@ -134,7 +140,8 @@ def note_assumed(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
     if not _may_report_late(ctx, lease):
         return
     reported, limits = final_charges(task, lease) or {}, tables.scheduling.limits
-    uses = [(name, use.cost) for (name, _), use in sorted((lease.uses or {}).items())]
+    taken = sorted((lease.uses or {}).items())
+    uses = [(name, use.cost) for (name, _), use in taken if not use.is_request]
     for name, cost in (*reserved_limits(task), *uses):
         limit = limits.get((task.queue[0], name))
         if name not in reported and limit is not None and limit.budget is not None:

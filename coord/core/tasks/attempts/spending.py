@@ -90,6 +90,9 @@ class Spending:
     replayed_calls: int = 0  # the highest number of such a model call in the present attempt
     # The last lease with whose end the estimates were settled, once a lease has had `requests`.
     settled: int = 0
+    # ---- see `coord.core.tasks.attempts.hard_budgets`
+    refused: tuple[str, ...] = ()  # budgets that have refused the present lease's latest request
+    awaited: tuple[str, ...] = ()  # budgets that were added to the task's limits
 
     def lease(self, token: int) -> LeaseSpending:
         """Return the record of a lease, and create it if necessary."""
@@ -131,6 +134,7 @@ class Spending:
 def spending_size(spending: Spending) -> int:
     """Return the size in memory: see `coord.core.base.sizes`."""
     parts: list[Iterable[str]] = [spending.names, spending.uncounted, *spending.attempts.values()]
+    parts += [spending.refused, spending.awaited]
     records = 1 + len(spending.leases)
     for lease in spending.leases.values():
         parts += [lease.new, lease.drawn, lease.assumed]
@@ -153,6 +157,8 @@ def spending_row(spending: Spending) -> Row:
         spending.horizon,
         spending.estimates,
     )
+    if spending.refused or spending.awaited:
+        return (*row, spending.replayed_calls, spending.settled, spending.refused, spending.awaited)
     if spending.settled:
         return (*row, spending.replayed_calls, spending.settled)
     return (*row, spending.replayed_calls) if spending.replayed_calls else row
@@ -161,15 +167,18 @@ def spending_row(spending: Spending) -> Row:
 def spending_in(row: GivenRow) -> Spending:
     """Decode `spending_row`."""
     names, uncounted, leases, attempts, horizon, estimates = row[:6]
-    return Spending(
+    spending = Spending(
         list(names),
         dict(uncounted),
         {one[0]: _lease_in(one[1:]) for one in leases},
         {token: dict(totals) for token, totals in attempts},
         horizon,
         _pairs(dict(estimates)),
-        *row[6:],
+        *row[6:8],
     )
+    if len(row) > 8:
+        spending.refused, spending.awaited = tuple(row[8]), tuple(row[9])
+    return spending
 
 
 def _lease_row(one: LeaseSpending) -> Row:

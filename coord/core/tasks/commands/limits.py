@@ -28,6 +28,7 @@ from coord.core.scheduling.admission import Ending
 from coord.core.scheduling.errors import limit_not_found
 from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.limits.budgets import PLANS_LEVEL
 from coord.core.scheduling.limits.keys import is_beyond, obstacles_of, subject_of
 from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import MAX_AMOUNT, check_amounts
@@ -39,6 +40,7 @@ from coord.core.tasks.accounting import grow_task
 from coord.core.tasks.attempts.accounts import Accounts, has_budget
 from coord.core.tasks.attempts.booking import Booking, book, other_charges
 from coord.core.tasks.attempts.exhaustion import is_newly_exhausted
+from coord.core.tasks.attempts.hard_budgets import admit_request, obstacle_to_request
 from coord.core.tasks.attempts.leases import ItemOutcome, check_holder, held_under, not_held
 from coord.core.tasks.attempts.model_calls import (
     CALLS_LEVEL,
@@ -49,7 +51,7 @@ from coord.core.tasks.attempts.model_calls import (
     check_calls,
 )
 from coord.core.tasks.attempts.requests import count_requests
-from coord.core.tasks.attempts.reservations import key_for
+from coord.core.tasks.attempts.reservations import ending_of_request, key_for
 from coord.core.tasks.attempts.spending import (
     Amounts,
     Charges,
@@ -73,13 +75,15 @@ from coord.core.tasks.tables import TaskTables
 @dataclass(slots=True)
 class TakeLimit:
     """Take a named limit for a part of a running task. `use` is a number with which the holder
-    distinguishes its uses of one limit, so a repeated request takes nothing more."""
+    distinguishes its uses of one limit, so a repeated request takes nothing more. With
+    `for_request`, see `coord.core.tasks.attempts.hard_budgets`."""
 
     task_id: str
     fencing_token: int
     name: str
     use: int
     cost: int
+    for_request: bool = False
 
 
 class LimitTaken(NamedTuple):
@@ -90,6 +94,8 @@ class LimitTaken(NamedTuple):
 
 
 def _taken_limit(state: State, namespace: str, command: TakeLimit) -> Iterable[Span]:
+    if command.for_request:  # a budget that the caller may not use is neither charged nor asked
+        return ()
     is_own = command.name in limits_of_task(state, namespace, command.task_id)
     return () if is_own else (only(command.name),)
 
@@ -111,6 +117,9 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     name, cost, uses = ctx.name(command.name), command.cost, lease.uses or {}
     if _has_it(task, command):
         return LimitTaken(True, ctx.revision)
+    if command.for_request:
+        is_admitted = admit_request(ctx, tables, task, lease, (command.name, command.use), cost)
+        return LimitTaken(is_admitted, ctx.revision)
     limit = tables.scheduling.limits.get(name)
     if limit is None:
         return limit_not_found(command.name)
@@ -135,7 +144,11 @@ def _has_it(task: Task, command: TakeLimit) -> bool:
     if task.lease is not None and (command.name, command.use) in (task.lease.uses or {}):
         return True
     demands = None if task.needs is None else task.needs.demands
-    return demands is not None and command.name in dict(demands.limits)
+    return not command.for_request and demands is not None and command.name in dict(demands.limits)
+
+
+def _without_request(command: TakeLimit) -> None:
+    command.for_request = False
 
 
 TAKE_LIMIT: Final = CommandSpec(
@@ -149,6 +162,7 @@ TAKE_LIMIT: Final = CommandSpec(
     validate=_validate_take,
     settle=settle_named,
     legacy_digest=legacy.take_limit_digest,
+    trims=(Trim(PLANS_LEVEL, _without_request),),
 )
 
 
@@ -171,6 +185,10 @@ def opens_in_ms(
     task, limit = state.tasks.get(serial_of(command.task_id)), tables.limits.get(name)
     if task is None or task.token != command.fencing_token or _has_it(task, command):
         return 0
+    if command.for_request:
+        at, max_uses = moment(state, now_ms), state.limits.max_limit_uses
+        obstacle = obstacle_to_request(state.task_tables, task, command.name, at, max_uses)
+        return None if under_way else 0 if obstacle is None else obstacle.opens_in_ms
     key = key_for(tables, name, task)
     if limit is None or is_beyond(tables, limit, key, command.cost):
         return 0
@@ -219,9 +237,15 @@ def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected 
     task.mod_revision = ctx.next_revision()
     charges = None if command.charge is None else {command.name: command.charge}
     ending, name = Ending(Result(command.result), charges), ctx.name(command.name)
+    if use.is_request:
+        ending = ending_of_request(command.name)
     key = key_for(tables.scheduling, name, task)
     admission.end_use(ctx, tables.scheduling, name, key, use.cost, use.since, ending)
-    if ctx.level >= REQUESTS_LEVEL and has_budget(tables, task, command.name):
+    if (
+        ctx.level >= REQUESTS_LEVEL
+        and not use.is_request
+        and has_budget(tables, task, command.name)
+    ):
         kind = CallKind.ESTIMATE if charges is None else CallKind.CHARGE
         amounts = {command.name: ending.charge_for(command.name, use.cost)}
         book(ctx, tables, task, task.token, other_charges(kind, amounts, ctx.wall_ms))

@@ -9,6 +9,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts import reservations
+from coord.core.tasks.attempts.hard_budgets import stop_awaiting
 from coord.core.tasks.errors import lost_hedge
 from coord.core.tasks.lifecycle.descendants import note_retry
 from coord.core.tasks.lifecycle.hedges import winner_over
@@ -78,6 +79,7 @@ def _reopen(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     task.finished_wall_ms = 0
     tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=1)
     reservations.end_attempt(ctx, task)
+    stop_awaiting(tables, task)
     reservations.carry_over(ctx, tables, queue, task)
     if task.needs is not None and task.needs.affinity_over:
         task.needs = tables.share_needs(task.needs._replace(affinity_over=False))

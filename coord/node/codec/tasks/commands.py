@@ -301,6 +301,8 @@ class ClaimResponse:
                 claimed.feeds_cache = bool(dependents(state.task_tables, task))
             if is_hedged(state.task_tables, task):
                 claimed.hedged = True
+            if task.queue[0] in state.task_tables.scheduling.hard_budgets:
+                claimed.has_hard_budgets = True
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read, node)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):

@@ -6,18 +6,24 @@ from collections.abc import Iterable
 
 from google.protobuf.message import Message
 
+from coord.common.months import month_offsets
 from coord.core.base.access import Needs, Thing
+from coord.core.base.bounds import invalid
 from coord.core.base.paging import Step, page_limit
 from coord.core.explain.worker import explain_worker
 from coord.core.scheduling import queries
+from coord.core.scheduling.commands import SetLimit
+from coord.core.scheduling.limits.months import MAX_OFFSETS
 from coord.core.scheduling.queries import key_step, limit_step, worker_step
 from coord.core.scheduling.state import SchedulingTables
+from coord.node.codec.scheduling import SchedulingKind
 from coord.node.rpc.call import Call, Handler, Method, read_method
 from coord.node.rpc.needs import named, reads
 from coord.node.rpc.paging import MAX_PAGE_BYTES, page_of
-from coord.node.rpc.services.context import Backend, checked
+from coord.node.rpc.services.context import Backend, accepted, checked
 from coord.node.rpc.services.scheduling_messages import blockers, key_info, limit_info, worker_info
 from coord.node.rpc.services.tasks.limit_waits import TakingLimits
+from coord.node.rpc.status import refusal
 from coord.pb import scheduling_pb2 as pb
 
 _PATH = "/coord.v1.Scheduling/"
@@ -36,6 +42,7 @@ class SchedulingService:
 
     def methods(self) -> Iterable[Method]:
         """The table of this service."""
+        yield Method(f"{_PATH}SetLimit", self.set_limit, needs=None, writes=True)
         yield Method(f"{_PATH}TakeLimit", self._taking.take, needs=None, writes=True)
         yield self._read("ListLimits", self.list_limits, _limits_in(pb.ListLimitsRequest))
         yield self._read("ListLimitKeys", self.list_keys, _limits_in(pb.ListLimitKeysRequest))
@@ -44,6 +51,23 @@ class SchedulingService:
 
     def _read(self, name: str, handler: Handler, needs: Needs) -> Method:
         return read_method(_PATH + name, handler, needs, MAX_PAGE_BYTES)
+
+    async def set_limit(self, call: Call) -> bytes:
+        """Look up the time zone of a monthly budget, which the state machine cannot do."""
+        backend, kind = self._backend, SchedulingKind.SET_LIMIT
+        command, request_id = backend.decode(kind, call)
+        assert isinstance(command, SetLimit)
+        if command.monthly:
+            backend.authorize(call, command)
+            try:
+                offsets = month_offsets(command.time_zone, backend.clock.wall_ms(), MAX_OFFSETS)
+            except ValueError as error:
+                raise refusal(invalid("time_zone", str(error))) from None
+            request = pb.SetLimitRequest.FromString(call.raw)
+            request.month_offsets[:] = command.month_offsets = offsets
+            call.rewrite(request)
+        reply = accepted(await backend.submit(kind, call, command, request_id))
+        return backend.respond(call, kind, command, reply)
 
     async def list_limits(self, call: Call) -> bytes:
         """Limits and what is used of them: one, or a page of all, in order of their names."""

@@ -29,6 +29,7 @@ def limit_info(info: LimitInfo) -> pb.LimitInfo:
         by=limit.by,
         keys_in_use=info.keys_in_use,
         changing=info.changing,
+        resets_at_unix_ms=info.resets_at_unix_ms,
     )
 
 
@@ -42,7 +43,13 @@ def _rate(rate: Rate) -> pb.Rate:
 
 
 def _budget(budget: LimitBudget) -> pb.Budget:
-    return pb.Budget(amount=budget.amount, period_ms=budget.period_ms)
+    return pb.Budget(
+        amount=budget.amount,
+        period_ms=budget.period_ms,
+        monthly=budget.months is not None,
+        time_zone="" if budget.months is None else budget.months.time_zone,
+        hard=budget.is_hard,
+    )
 
 
 def _breaker(breaker: Breaker) -> pb.Breaker:

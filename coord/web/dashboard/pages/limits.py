@@ -99,15 +99,26 @@ async def change(visit: Visit) -> str:
 async def _set(visit: Visit, name: str) -> None:
     count, amount = visit.number("rate"), visit.number("budget")
     period_ms = duration_in(visit, "rate_period", "Rate period") or 1_000
-    budget_ms = duration_in(visit, "budget_period", "Budget period")
     await visit.client.limits.set(
         name,
         slots=visit.number("slots"),
         rate=None if count is None else Rate(count, period_ms, visit.number("burst") or 0),
-        budget=None if amount is None else LimitBudget(amount, budget_ms),
+        budget=None if amount is None else _budget(visit, amount),
         breaker=_breaker(visit),
         by=visit.text("by"),
     )
+
+
+def _budget(visit: Visit, amount: int) -> LimitBudget:
+    period, timezone = visit.text("budget_period").strip(), visit.text("timezone").strip()
+    hard = visit.text("hard") == "true"
+    if period.lower() == "month":
+        return LimitBudget(amount, per="month", timezone=timezone, hard=hard)
+    if period.endswith("M"):
+        raise BadInput("Budget period: enter month for calendar months, or min for minutes.")
+    if timezone:
+        raise BadInput("Time zone: only a budget whose period is month has one.")
+    return LimitBudget(amount, duration_in(visit, "budget_period", "Budget period"), hard=hard)
 
 
 def _breaker(visit: Visit) -> Breaker | None:
@@ -133,7 +144,11 @@ def _form(info: LimitInfo) -> dict[str, object]:
         values |= {"rate": rate.count, "rate_period": duration_text(rate.period_ms)}
         values["burst"] = rate.burst or ""
     if budget := info.budget:
-        values |= {"budget": budget.amount, "budget_period": duration_text(budget.period_ms)}
+        values |= {
+            "budget": budget.amount,
+            "budget_period": budget.per or duration_text(budget.period_ms),
+        }
+        values |= {"timezone": budget.timezone, "hard": budget.hard}
     if breaker := info.breaker:
         values |= {
             "failures": f"{breaker.failures_permille / 10:g}",

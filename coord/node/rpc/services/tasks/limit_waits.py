@@ -38,7 +38,11 @@ class TakingLimits:
         backend = self._backend
         command, request_id = backend.decode(KIND, call, keep=True)
         assert isinstance(command, TakeLimit)
-        until = backend.wait_until(call, call.parse(pb.TakeLimitRequest).wait_ms)
+        wait_ms = call.parse(pb.TakeLimitRequest).wait_ms
+        if command.for_request and not wait_ms:  # the log must have its refusal too
+            answer = accepted(await backend.submit(KIND, call, command, request_id))
+            return backend.respond(call, KIND, command, answer)
+        until = backend.wait_until(call, wait_ms)
         with backend.parked(call):
             async with backend.until_repeated(call, request_id) as is_repeat:
                 reply = None
