@@ -23,7 +23,7 @@ _AGAIN_S: Final = 0.2
 
 
 class Use:
-    """One `ctx.limit` block."""
+    """One `ctx.limit` block, or the reservation of a model request."""
 
     def __init__(self, limits: LimitsApi, held: HeldTask, name: str, cost: int) -> None:
         self.held, self.name = held, name
@@ -48,6 +48,20 @@ class Use:
                     raise
                 await asyncio.sleep(_AGAIN_S)
         raise TaskCancelledError(f"the attempt was abandoned while waiting for limit {name!r}")
+
+    async def admit(self, wait_ms: int) -> bool:
+        """Return whether the limit admits a model request within `wait_ms`. Raises as `take`."""
+        held, name = self.held, self.name
+        while not held.cancelled.is_set():
+            try:
+                return await self._limits.take(
+                    held.claim, name, self.cost, use=self._number, wait_ms=wait_ms, for_request=True
+                )
+            except CoordError as error:
+                if not is_worth_repeating(error):
+                    raise
+                await asyncio.sleep(_AGAIN_S)
+        raise TaskCancelledError(f"the attempt was abandoned while waiting for budget {name!r}")
 
     @contextmanager
     def block(self) -> Iterator[None]:

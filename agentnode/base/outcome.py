@@ -43,13 +43,15 @@ class Done:
 @dataclass(frozen=True, slots=True)
 class Failed:
     """The end of an attempt that failed. `fault` means that the service has failed which the limits
-    of the task protect. An `overloaded` attempt does not count against `max_attempts`."""
+    of the task protect. An `overloaded` attempt does not count against `max_attempts`. The
+    `unused_budgets` are not charged the task's estimate."""
 
     error: str
     retryable: bool = True
     retry_after_ms: int | None = None
     fault: bool = False
     overloaded: bool = False
+    unused_budgets: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -222,7 +222,14 @@ class LimitsApi(Protocol):
     """The part of `Client.limits` that handlers use through their context."""
 
     async def take(
-        self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
+        self,
+        task: ClaimedTask,
+        name: str,
+        cost: int = 1,
+        *,
+        use: int,
+        wait_ms: int,
+        for_request: bool = False,
     ) -> bool: ...
 
     async def give_back(

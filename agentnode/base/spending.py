@@ -35,6 +35,9 @@ _MAX_AMOUNT: Final = (1 << 53) - 1
 knows_its_step: ContextVar[bool] = ContextVar("knows_its_step", default=False)
 """True in a handler and in whatever inherits its context variables. A thread pool does not."""
 
+metered_budgets: Final[set[str]] = set()
+"""The budgets of this process's metered clients."""
+
 
 class Spending:
     """The totals of one lease. Any thread may use them. `version` rises with each change, and
@@ -76,6 +79,11 @@ class Spending:
     def has_unsent_start(self) -> bool:
         """True if the start of a model request is not on its way to the cluster yet."""
         return self._pending is not None and self._pending.has_unsent_start
+
+    @property
+    def has_called_a_model(self) -> bool:
+        """True if a model request has been sent under this lease, or a call has been recorded."""
+        return self._pending is not None
 
     def new_request(self) -> int:
         """Return the number for a model request."""

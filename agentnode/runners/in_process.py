@@ -15,6 +15,7 @@ import json
 import os
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
 
@@ -35,6 +36,7 @@ from agentnode.base.outcome import (
     text_of,
 )
 from agentnode.base.scripts import note_applications
+from agentnode.base.spending import metered_budgets
 from agentnode.errors import PayloadMismatchError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import set_current_context
@@ -66,6 +68,7 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
 
 _EXIT_FORKED = 70
+_MAX_BUDGETS = 8  # in the outcome of an attempt
 
 
 class Runner(Protocol):
@@ -141,10 +144,21 @@ class RegistryRunner:
         except Exception as error:
             return from_exception(error, ())
         outcome = await run_handler(handler, run)
+        if isinstance(outcome, Failed) and run.is_strict and not held.spending.has_called_a_model:
+            return replace(outcome, unused_budgets=_metered_budgets(handler))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
             return Unhandled(outcome.reason, code, outcome.changed)
         return outcome
+
+
+def _metered_budgets(handler: Handler) -> tuple[str, ...]:
+    """Return as many as the cluster takes, starting with those that the handler declares."""
+    names = sorted(metered_budgets.copy())
+    if len(names) > _MAX_BUDGETS and handler.declaration is not None:
+        declared = handler.declaration().type.options.needs.limits
+        names.sort(key=lambda name: name not in declared)
+    return tuple(names[:_MAX_BUDGETS])
 
 
 def note_handlers(registry: Registry) -> None:

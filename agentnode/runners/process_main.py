@@ -99,9 +99,16 @@ class _Worker:
         return wire.entries_from_json(await self._ask("read", after, limit, omit_outcomes))
 
     async def take(
-        self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
+        self,
+        task: ClaimedTask,
+        name: str,
+        cost: int = 1,
+        *,
+        use: int,
+        wait_ms: int,
+        for_request: bool = False,
     ) -> bool:
-        return bool(await self._ask("take", name, cost, use, wait_ms))
+        return bool(await self._ask("take", name, cost, use, wait_ms, for_request))
 
     async def give_back(
         self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None

@@ -217,9 +217,13 @@ class _Apart:
         )
         return [wire.entry_to_json(entry) for entry in page]
 
-    async def _take_limit(self, name: str, cost: int, use: int, wait_ms: int) -> bool:
+    async def _take_limit(
+        self, name: str, cost: int, use: int, wait_ms: int, for_request: bool
+    ) -> bool:
         limits = self._services.limits
-        return await limits.take(self.held.claim, name, cost, use=use, wait_ms=wait_ms)
+        return await limits.take(
+            self.held.claim, name, cost, use=use, wait_ms=wait_ms, for_request=for_request
+        )
 
     async def _give_limit_back(
         self, name: str, use: int, succeeded: bool | None, charge: int | None

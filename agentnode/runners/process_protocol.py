@@ -139,8 +139,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
                 "commit": message_to_json(commit),
                 "prerequisites": _prerequisites_to_json(prerequisites),
             }
-        case Failed(error, retryable, retry_after_ms, fault, overloaded):
-            return {"failed": [error, retryable, retry_after_ms, fault, overloaded]}
+        case Failed(error, retryable, retry_after_ms, fault, overloaded, unused):
+            return {"failed": [error, retryable, retry_after_ms, fault, overloaded, list(unused)]}
         case Unhandled(reason, rejected_by, changed):
             return {"unhandled": [reason, rejected_by, changed]}
         case Suspended(waits_for):
@@ -158,7 +158,8 @@ def outcome_from_json(fields: dict[str, Any]) -> Outcome:
         prerequisites = _prerequisites_from_json(fields["prerequisites"])
         return Done(bytes_from_json(fields["done"]) or b"", known, prerequisites)
     if "failed" in fields:
-        return Failed(*fields["failed"])
+        error, retryable, retry_after_ms, fault, overloaded, unused = fields["failed"]
+        return Failed(error, retryable, retry_after_ms, fault, overloaded, tuple(unused))
     if "restarted" in fields:
         return Restarted(
             bytes_from_json(fields["restarted"]) or b"", fields["form"], *fields["keys"]

@@ -117,7 +117,14 @@ class _Worker:
     the output."""
 
     async def take(
-        self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
+        self,
+        task: ClaimedTask,
+        name: str,
+        cost: int = 1,
+        *,
+        use: int,
+        wait_ms: int,
+        for_request: bool = False,
     ) -> bool:
         return True
 

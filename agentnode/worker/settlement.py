@@ -184,7 +184,8 @@ class Settlement:
             retryable=failed.retryable,
             retry_after_ms=failed.retry_after_ms,
         )
-        given: dict[str, object] = {"charges": held.spending.with_outcome(), "fault": failed.fault}
+        charges = dict.fromkeys(failed.unused_budgets, 0) or held.spending.with_outcome()
+        given: dict[str, object] = {"charges": charges, "fault": failed.fault}
         if failed.overloaded:
             given["error_class"] = ErrorClass.OVERLOAD
         refusal = await _deliver_with(held, fail, **given)

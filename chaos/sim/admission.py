@@ -15,6 +15,7 @@ from coord.core.base.names import Name
 from coord.core.scheduling.commands import SetLimit, SetWorker
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
+from coord.core.tasks.attempts.reservations import held_limits
 from coord.core.tasks.records import Task
 
 _UNBOUNDED: Final = 1 << 62
@@ -61,13 +62,13 @@ def _used(state: State) -> Usage:
     used: Usage = Counter()
     for task in _running(state):
         needs, lease = task.needs, task.lease
+        for at, cost in held_limits(task):
+            used["limit", at] += cost
         if needs is None or lease is None:
             continue
         if needs.concurrency_key:
             used["key", (task.queue, needs.concurrency_key)] += 1
         if needs.demands is not None:
-            for name, cost in needs.demands.limits:
-                used["limit", (task.queue[0], name)] += cost
             for name, amount in needs.demands.resources:
                 used["resource", (lease.session_id, name)] += amount
     return used

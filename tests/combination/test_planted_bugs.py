@@ -48,6 +48,11 @@ async def leaks_a_child(original, ctx, function, *args):
 
 # For each law: a case, a function of the product, and its replacement, which gets the original.
 BUGS = {
+    "a_hard_budget_admits_no_request_once_it_is_spent": (
+        "submit+cap+crash",
+        "coord.core.tasks.attempts.hard_budgets.obstacle_to_request",
+        returns(None),
+    ),
     "a_transaction_commits_once": (
         "submit+transaction+crash",
         "coord.integrations.sql.transactions._Transaction._call",

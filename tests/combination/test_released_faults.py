@@ -25,6 +25,7 @@ NEWER_FEATURES = (
     "allowance",
     "approval",
     "batch",
+    "cap",
     "debounce",
     "events",
     "inputs",

@@ -1,4 +1,4 @@
-"""Task types, key budgets, priorities and erasures, in the profile `operators`.
+"""Task types, key budgets, hard budgets, priorities and erasures, in the profile `operators`.
 
 Each client changes only its own tasks and its own key of a budget. In the end, each must have the
 last acknowledged value, or that of a call whose outcome is unknown."""
@@ -21,6 +21,7 @@ from coord.node.codec.tasks.types import TaskTypeKind
 from coord.pb import erasure_pb2, scheduling_pb2, task_pb2, task_type_pb2
 
 _LIMIT: Final = "plan"
+_CAP: Final = "cap"  # a hard budget that no task names
 _SET: Final = "set"
 _ABSENT: Final = "absent"
 
@@ -39,6 +40,7 @@ class OperatorClient(SimClient):
             super()._next()
             return
         choices = [self._declare, self._declare, self._set_limit, self._set_budget, self._work]
+        choices += [self._set_cap, self._work]
         choices += [self._prioritize, self._prioritize, self._erase] if self._own else []
         step, self._step = self._step, None
         (step or self._rng.choice(choices))()
@@ -53,6 +55,17 @@ class OperatorClient(SimClient):
     def _set_limit(self) -> None:
         budget = scheduling_pb2.Budget(amount=self._rng.randint(1, 3), period_ms=1_000)
         request = scheduling_pb2.SetLimitRequest(name=_LIMIT, by="user", budget=budget)
+        self._do(SchedulingKind.SET_LIMIT, request)
+
+    def _set_cap(self) -> None:
+        rng = self._rng
+        request = scheduling_pb2.SetLimitRequest(name=_CAP, by=rng.choice(("", "user")))
+        request.budget.amount, request.budget.hard = rng.randint(1, 3), rng.random() < 0.9
+        if rng.random() < 0.3:
+            request.budget.monthly, request.budget.time_zone = True, "Asia/Tokyo"
+            request.month_offsets.append(9)
+        else:
+            request.budget.period_ms = 1_000
         self._do(SchedulingKind.SET_LIMIT, request)
 
     def _set_budget(self) -> None:
@@ -80,8 +93,40 @@ class OperatorClient(SimClient):
         self._log(_SET, name, priority, TaskKind.SUBMIT_TASKS, request, finish)
 
     def _work(self) -> None:
+        def finish(reply: Any) -> tuple[bool, Any]:
+            if reply.tasks:
+                task_id, token = reply.tasks[0][:2]
+                self._step = lambda: self._request({"task_id": task_id, "fencing_token": token})
+            return True, None
+
         request = task_pb2.ClaimRequest(queues=[self._name], max_tasks=2, lease_ttl_ms=600)
-        self._log("claim", None, None, TaskKind.CLAIM_TASKS, request, lambda _: (True, None))
+        self._log("claim", None, None, TaskKind.CLAIM_TASKS, request, finish)
+
+    def _request(self, lease: dict[str, Any]) -> None:
+        """Ask the hard budget to admit a model request, and then charge it or release the task."""
+
+        def charge() -> None:
+            request = scheduling_pb2.ChargeRequest(**lease)
+            request.charges.new[_CAP] = 2
+            self._do(
+                SchedulingKind.CHARGE, request, give_back if self._rng.random() < 0.5 else None
+            )
+
+        def give_back() -> None:
+            self._do(
+                SchedulingKind.RETURN_LIMIT, scheduling_pb2.ReturnLimitRequest(name=_CAP, **lease)
+            )
+
+        def release() -> None:
+            items = [task_pb2.ReleaseItem(**lease)]
+            self._do(TaskKind.RELEASE_TASKS, task_pb2.ReleaseRequest(items=items))
+
+        def finish(reply: Any) -> tuple[bool, Any]:
+            self._step = charge if reply.taken else release
+            return True, None
+
+        request = scheduling_pb2.TakeLimitRequest(name=_CAP, cost=3, for_request=True, **lease)
+        self._log("admit", None, None, SchedulingKind.TAKE_LIMIT, request, finish)
 
     def _prioritize(self) -> None:
         (name, serial), priority = self._rng.choice(self._own), self._rng.randint(-99, 99)

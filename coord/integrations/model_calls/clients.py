@@ -10,8 +10,9 @@ from typing import Any, Final, TypeVar
 
 from agentnode import AsyncTaskContext, TaskContext, current_context
 from agentnode.base.logs import get_logger
+from agentnode.base.spending import metered_budgets
 from agentnode.handler.current import has_run_handlers
-from coord.integrations.model_calls.budgets import Budgets, check_budgets
+from coord.integrations.model_calls.budgets import Budgets, check_budgets, prices_of
 from coord.integrations.model_calls.http import is_observable
 from coord.integrations.model_calls.watching import Role, Watch
 
@@ -32,7 +33,7 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`, so
     the task waits without using up an attempt.
     """
-    check_budgets(budget)
+    metered_budgets.update(prices_of(check_budgets(budget)))
     given: Any = client
     if is_observable(getattr(given, "_client", None)) and hasattr(given, "with_options"):
         return _watch_requests(_copy_of(given), budget)

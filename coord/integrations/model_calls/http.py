@@ -17,7 +17,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from agentnode import Overloaded
-from coord.integrations.model_calls import errors
+from coord.integrations.model_calls import admission, errors
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prompts import Prompt, read_prompt
 from coord.integrations.model_calls.replies import Reply
@@ -48,7 +48,8 @@ def install() -> None:
             for kind, wrap in (library.Client, _blocking), (library.AsyncClient, _asynchronous):
                 # One library's name may be an alias of the other.
                 if not hasattr(getattr(kind, _SEND), "observes_models"):
-                    wrapper = wrap(getattr(kind, _SEND))
+                    admit = admission.blocking if wrap is _blocking else admission.asynchronous
+                    wrapper = admit(wrap(getattr(kind, _SEND)))
                     wrapper.observes_models = True
                     setattr(kind, _SEND, wrapper)
             _installed.add(name)
@@ -136,6 +137,8 @@ class Observation:
 
     def prepare(self, request: Any, body: dict[str, Any]) -> None:
         """Choose the request to send. A stream of chat completions has usage only on demand."""
+        if isinstance(self._exchange, Exchange):
+            admission.note_exchange(request, self._exchange)
         self.request, self._wants_stream = request, body.get("stream") is True
         options = body.get("stream_options", {})
         may_edit = (

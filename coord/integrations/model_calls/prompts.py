@@ -101,7 +101,13 @@ def estimate_tokens(value: object) -> int:
 
 def _output_estimate(body: dict[str, Any]) -> int:
     """A request's own limit is often far above what a model writes, so it only caps the guess."""
+    limit = output_limit(body)
+    return TYPICAL_OUTPUT_TOKENS if limit is None else min(limit, TYPICAL_OUTPUT_TOKENS)
+
+
+def output_limit(body: dict[str, Any]) -> int | None:
+    """Return the most tokens that a request lets the model write, if it says."""
     config = body.get("generationConfig")
     limits = [body.get(name) for name in _OUTPUT_LIMITS]
     limits.append(config.get("maxOutputTokens") if isinstance(config, dict) else None)
-    return min([TYPICAL_OUTPUT_TOKENS, *(one for one in limits if type(one) is int and one >= 0)])
+    return min([one for one in limits if type(one) is int and one >= 0], default=None)

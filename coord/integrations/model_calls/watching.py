@@ -11,7 +11,7 @@ from typing import Any
 
 from agentnode import AsyncTaskContext, TaskContext
 from coord.client.durations import Duration
-from coord.integrations.model_calls import errors, http
+from coord.integrations.model_calls import admission, errors, http
 from coord.integrations.model_calls.budgets import Budgets, Prices, Tokens, prices_of
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prices import ListPrices, provider_at, seller_at
@@ -76,7 +76,11 @@ class Watch:
         if self._ctx is None:
             return []
         http.install()
-        return [_current.set(self), http.observer.set(self._begin)]
+        return [
+            _current.set(self),
+            http.observer.set(self._begin),
+            admission.payer.set(self._payer),
+        ]
 
     def report(
         self, response: object, provider: str = "", latency_ms: Duration | None = None
@@ -126,6 +130,9 @@ class Watch:
         """An adapter translates errors itself, after the framework's own retries and fallbacks."""
         return any(one._role is Role.ADAPTER for one in self._chain())
 
+    def _payer(self) -> tuple[AsyncTaskContext | TaskContext | None, Prices]:
+        return self._ctx, _prices_in(self._chain())
+
     def _begin(self, prompt: Prompt | None, url: str, request: Any) -> http.Observation | None:
         chain = self._chain()
         roles = {one._role for one in chain}
@@ -148,9 +155,7 @@ class Watch:
         adapter = next((one for one in reversed(chain) if one._role is Role.ADAPTER), None)
         if adapter is not None and adapter._model.endswith(f"/{prompt.model}"):
             prompt = prompt._replace(model=adapter._model)  # `set_price` may use LiteLLM's name
-        prices: Prices = {}
-        for one in billing or chain:
-            prices |= one._prices
+        prices = _prices_in(chain)
         # Frameworks call every server "openai" that has its API.
         hint = "" if adapter is None or adapter._provider == "openai" else adapter._provider
         provider, list_prices = seller_at(url, hint)
@@ -185,3 +190,9 @@ class Watch:
                 exchange.reject()
             else:
                 exchange.settle()
+
+
+def _prices_in(chain: list[Watch]) -> Prices:
+    """Return the budgets of a request inside these watches."""
+    billing = [one for one in chain if one._role is not Role.FAILURES]
+    return {name: price for one in billing or chain for name, price in one._prices.items()}

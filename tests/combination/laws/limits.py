@@ -31,3 +31,11 @@ async def tasks_start_no_faster_than_their_rate(trial):
             for earlier, later in pairwise(call for call in calls if call.stage == "first"):
                 if (gap_ms := later.began - earlier.began) < rate.period_ms - 1_000:
                     yield f"{later.task_id} started {gap_ms} ms after {earlier.task_id}"
+
+
+async def a_hard_budget_admits_no_request_once_it_is_spent(trial):
+    if cap := trial.features.get("cap"):
+        for tenant, times in cap.sent.items():
+            for earlier, later in pairwise(times):
+                if earlier // cap.period_ms == later // cap.period_ms:
+                    yield f"{tenant!r} sent requests at {earlier} and {later}, in one period"

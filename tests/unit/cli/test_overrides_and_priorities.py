@@ -62,6 +62,12 @@ def test_a_command_reaches_the_client(cli, line, arguments, options, shown):
         "limit set usd --amount 0",
         "limit set usd --amount 1 --per 1d",
         "limit set usd --amount 1 --key a",
+        "limit set usd --amount 1 --hard",
+        "limit set usd --slots 1 --hard",
+        "limit set usd --budget 1 --per 1M",
+        "limit set usd --budget 1 --per 1d --timezone Asia/Tokyo",
+        "cost --timezone Asia/Tokyo",
+        "cost --month 2027-01 --timezone Asia/Kolkata",
         "task priority t1 high",
         "task priority t1 -2147483649",
         "task bulk priority 1",
@@ -80,6 +86,16 @@ def test_setting_a_limit_again_reports_what_is_lost(cli):
     warnings = cli("limit", "set", "usd", "--budget", "5").err
     assert "--by was not repeated" in warnings
     assert "spending starts again" in warnings
+
+
+def test_a_small_m_is_still_a_minute_and_a_forgotten_hard_is_reported(cli):
+    budgets = Budget(5, 60_000, hard=True), Budget(5, 60_000)
+    limits = iter([LimitInfo("usd", None, 0, None, one, 0, None, "", 0, 0) for one in budgets])
+    cli.client.replies |= {"limits.set": None, "limits.get": lambda name: next(limits)}
+    assert (
+        "--hard was not repeated" in cli("limit", "set", "usd", "--budget", "5", "--per", "1m").err
+    )
+    assert settings_sent(cli)[0]["budget"] == budgets[1]
 
 
 BREAKER = Breaker(500, 10, 30_000)
