@@ -82,6 +82,7 @@ class Profile:
     chunk_bytes: int = 700  # size of the pieces in which a snapshot is sent
     lease_s: float = 0.0  # of leaders
     seal_after_ms: int = 0  # of idle journals; 0: never
+    gap_s: DurationRange | None = None  # between faults, if they must not overlap
 
 
 PROFILES: dict[str, Profile] = {
@@ -144,6 +145,8 @@ PROFILES: dict[str, Profile] = {
                 (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("schedules", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
                 late=0.1, clients=1, storm_s=6.0, calm_s=7.0),
+        Profile("quiet", ("transfer", "kill_leader", "kill_all", "power_cut_all"), (4_000,),
+                (8, 1_000_000), late=0.0, heal=0.0, clients=3, storm_s=24.0, gap_s=(4.0, 7.0)),
         Profile("sealing", (*KILLS, *LINKS, *POWER, "lose_value", "crash_in_gc", "transfer"),
                 (4_000, 20_000), (15, 40), (1, 20), late=0.1, think_s=0.05, heal=0.5, storm_s=5.0,
                 values=True, workflows=0.1, chunk_bytes=8_000, seal_after_ms=20),
@@ -320,7 +323,8 @@ def make_plan(
         seal_after_ms=chosen.seal_after_ms,
         level=level,
         guarded=level >= RULES_LEVEL
-        and chosen.name != "operators"  # simulated users have no right to erase
+        # Simulated users have no right to erase, and revoking them would keep the cluster busy.
+        and chosen.name not in ("operators", "quiet")
         and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
     )
     if engine == HARDENED:
@@ -374,7 +378,10 @@ class _FaultWriter:
             nodes = rng.choice(((LEADER,), (LEADER,), self.plan.node_ids))
             return [Fault(rng.uniform(2.5, 3.5), rng.choice(self.profile.kinds), nodes, 10.0)]
         while True:
-            self.now_s += rng.choice((rng.uniform(0.001, 0.06), rng.uniform(0.05, 1.2)))
+            if self.profile.gap_s is None:
+                self.now_s += rng.choice((rng.uniform(0.001, 0.06), rng.uniform(0.05, 1.2)))
+            else:
+                self.now_s += rng.uniform(*self.profile.gap_s)
             if self.now_s >= self.plan.storm_s:
                 return self.faults
             kind = rng.choice(self.profile.kinds)

@@ -26,6 +26,7 @@ from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
 from chaos.sim.plan import HARDENED, SimPlan
 from chaos.sim.promises import Promises, history_digest
+from chaos.sim.timers import QuietClient, TimerChecks
 from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
@@ -50,6 +51,7 @@ _CLIENTS: dict[str, tuple[type[SimClient], int]] = {  # with the feature level t
     "half-open": (HalfOpenClient, 0),
     "mailboxes": (MailboxClient, 8),
     "operators": (OperatorClient, 9),
+    "quiet": (QuietClient, 0),
     "topics": (TopicsClient, 8),
 }
 
@@ -118,6 +120,7 @@ class World:
         self.schedules = Deployers(self) if plan.profile == "schedules" else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
         self._handover = HandoverChecks(self) if plan.profile == "handover" else None
+        self._timers = TimerChecks(self) if plan.profile == "quiet" else None
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
         self._failure: Exception | None = None
@@ -188,6 +191,8 @@ class World:
         self.values.look(reads=self._handover is None)  # reads would do the work of the scan
         if self._handover is not None:
             self._handover.look()
+        if self._timers is not None:
+            self._timers.look()
         for node in self.nodes.values():
             self._watch_vote(node)
             self.ages.look(node, self.clock.now)

@@ -274,6 +274,7 @@ class LocalCluster:
             "n1",
             "",
             hold_back_ms=0,
+            records_time=False,
             memory_bytes=_MEMORY_BYTES,
             admin_token_hash=admin_token_hash,
         )

@@ -389,12 +389,14 @@ WITHOUT_LOOP = (
     "coord.node.runtime.fair_queue",
     "coord.node.runtime.level_keeper",
     "coord.node.runtime.parts",
+    "coord.node.runtime.pending",
     "coord.node.runtime.proposer",
     "coord.node.runtime.scheduler",
     "coord.node.runtime.shares",
     "coord.node.runtime.sliced_calls",
     "coord.node.runtime.state_machine",
     "coord.node.runtime.ticker",
+    "coord.node.runtime.timekeeper",
     "chaos.sim",
 )
 CORE_MAY_IMPORT = {

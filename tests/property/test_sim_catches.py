@@ -47,6 +47,8 @@ from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.proposer import Proposer
 from coord.node.runtime.repeats import Repeats
 from coord.node.runtime.state_machine import ReplicatedStateMachine
+from coord.node.runtime.ticker import Ticker
+from coord.node.runtime.timekeeper import Timekeeper
 from coord.replication.election import Election
 from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
@@ -139,6 +141,14 @@ def clock_jumps(patch: pytest.MonkeyPatch) -> None:
         self._base_ms += 400
 
     patch.setattr(ClusterClock, "start", hasty)
+
+
+def time_is_not_recorded(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Timekeeper, "lead", lambda self: None)
+
+
+def due_timers_wait_for_another_entry(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Ticker, "lead", lambda self: None)
 
 
 def in_flight_without_bound(patch: pytest.MonkeyPatch) -> None:
@@ -474,6 +484,8 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "votes ahead": (votes_ahead_not_persisted, "has told of its vote", "full-disks"),
     "second vote": (votes_twice, "vote", None),
     "leases": (clock_jumps, "leases were shortened", "kills"),
+    "lost time": (time_is_not_recorded, "has not recorded the time", "quiet"),
+    "late timers": (due_timers_wait_for_another_entry, "overdue", "quiet"),
     "reads": (reads_without_barrier, "not linearizable", "busy"),
     "drift": (leases_ignore_drift, "has a leader lease", "leader-lease"),
     "promises": (promises_end_with_the_connection, "has a leader lease", "leader-lease"),

@@ -72,6 +72,11 @@ def test_seeds_of_larger_clusters_are_clean(nodes: int, seed: int) -> None:
     assert_clean(seed, nodes=nodes)
 
 
+@pytest.mark.slow
+def test_timers_are_on_time_in_a_quiet_cluster() -> None:
+    assert_clean(1_000, profile="quiet")
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("profile", ["half-open", "leader-lease", "new-disks", "power"])
 def test_profiles_that_the_first_seeds_miss_are_clean(profile: str) -> None:

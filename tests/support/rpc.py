@@ -33,7 +33,9 @@ def work_streams(server: RpcServer) -> WorkStreams:
     return next(one for one in server.streams if isinstance(one, WorkStreams))
 
 
-SETTINGS = ServerSettings(cluster_id="test", node_id="n1", listen="127.0.0.1:0", hold_back_ms=20)
+SETTINGS = ServerSettings(
+    cluster_id="test", node_id="n1", listen="127.0.0.1:0", hold_back_ms=20, records_time=False
+)
 
 
 class WithMetadata:

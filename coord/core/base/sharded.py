@@ -98,6 +98,11 @@ class ShardedDict(Generic[K, V]):
         """Return all entries, sorted by their keys. This takes long, and is meant for checks."""
         return sorted([item for shard in self._shards for item in shard.items()])
 
+    def unsorted_items(self) -> Iterator[tuple[K, V]]:
+        """Yield all entries. The order differs between nodes, so no state may depend on it."""
+        for shard in self._shards:
+            yield from shard.items()
+
     def _split_up(self) -> None:
         shards: list[dict[K, V]] = [{} for _ in range(_SHARDS)]
         for key, value in self._shards[0].items():

@@ -23,6 +23,7 @@ history: the order is the same on every node, including one restored from a snap
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final
 
 from coord.core.base.sharded import ShardedDict
@@ -99,6 +100,10 @@ class Timers:
 
     def deadline_of(self, kind: int, ident: Any) -> int | None:
         return self._deadlines.get((kind, ident))
+
+    def deadlines(self) -> Iterator[tuple[TimerKey, int]]:
+        """Yield every key with its deadline, in no particular order."""
+        return self._deadlines.unsorted_items()
 
     def next_deadline_ms(self, until_ms: int) -> int | None:
         """Return the earliest deadline, if it is not after `until_ms`. Otherwise return a time

@@ -72,6 +72,7 @@ class EmbeddedNode:
             inspect=MachineInspector(Path(DATA), 600, OsFileSystem(), None),
             free_disk_bytes=DiskSpace(Path(DATA)).free_bytes,
             history_directory=Path(DATA, "history"),
+            records_time=False,  # `_catch_up` adds all time since the last entry
         )
         clock = ClusterClock(wall_ns=self._wall_ns)
         self._server: RpcServer = RpcServer(settings, self._make_replicator, clock)

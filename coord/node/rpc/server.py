@@ -166,6 +166,7 @@ class ServerSettings:
     leader_wait_ms: int = 2_000
     hold_back_ms: int = 250
     seal_after_ms: int = SEAL_AFTER_MS
+    records_time: bool = True  # False: no restart can lose the time since the last entry
     election_timeout_ms: int = 600
     debug: bool = False
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
@@ -213,6 +214,7 @@ class RpcServer:
             self.leadership,
             asyncio.get_running_loop(),
             settings.proposer,
+            records_time=settings.records_time,
         )
         self.proposer = self._driver.proposer
         self.claim_queue = self._driver.claims

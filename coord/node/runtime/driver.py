@@ -26,6 +26,7 @@ from coord.node.runtime.schedules.firer import ScheduleFirer
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.node.runtime.task_supply import TaskSupply
 from coord.node.runtime.ticker import Ticker
+from coord.node.runtime.timekeeper import Timekeeper
 from coord.node.runtime.workflows.value_supply import ValueSupply
 from coord.replication.port import NotLeaderError
 
@@ -39,7 +40,8 @@ class DriverLog(EntryLog, Builds, Protocol):
 
 
 class Driver(Part, Generic[OutcomeT]):
-    """See the module. `cache` is the one that `state_machine` applies from."""
+    """See the module. `cache` is the one that `state_machine` applies from. For
+    `records_time`, see `coord.node.runtime.timekeeper`."""
 
     def __init__(
         self,
@@ -51,7 +53,10 @@ class Driver(Part, Generic[OutcomeT]):
         scheduler: Scheduler[Any],
         limits: ProposerLimits | None = None,
         founding_level: int = HIGHEST_LEVEL,
+        *,
+        records_time: bool = True,
     ) -> None:
+        self._records_time = records_time
         self._clock = clock
         self.proposer: Proposer[OutcomeT] = Proposer(replicator, clock, cache, scheduler, limits)
         self.claims: ClaimQueue[Any] = ClaimQueue(
@@ -66,6 +71,9 @@ class Driver(Part, Generic[OutcomeT]):
         self.schedules = ScheduleFirer(state_machine, clock, self.proposer, scheduler)
         self._ticker = Ticker(
             clock, state_machine.next_deadline_ms, self.proposer.propose_empty, scheduler
+        )
+        self._timekeeper = Timekeeper(
+            clock, lambda: state_machine.state, self.proposer.propose_empty, scheduler
         )
 
     def on_applied(self, events: Iterable[Event]) -> None:
@@ -88,6 +96,7 @@ class Driver(Part, Generic[OutcomeT]):
                 self.claims.look_everywhere()
         self.levels.tell()
         self._ticker.look()
+        self._timekeeper.look()
         self._supply.look()
         self.schedules.look()
 
@@ -96,6 +105,7 @@ class Driver(Part, Generic[OutcomeT]):
         self.claims.look_everywhere()
         self.levels.tell()
         self._ticker.look()
+        self._timekeeper.look()
         self._supply.look()
         self.schedules.look()
 
@@ -104,6 +114,8 @@ class Driver(Part, Generic[OutcomeT]):
         if leadership.is_leader:
             self._clock.start()
             self._ticker.lead()
+            if self._records_time:
+                self._timekeeper.lead()
             self.levels.lead()
             self._supply.lead()
             self.schedules.lead()
@@ -122,6 +134,7 @@ class Driver(Part, Generic[OutcomeT]):
     def rest(self) -> None:
         """Propose nothing of itself any more: this node is on its way out, or leads no more."""
         self._ticker.rest()
+        self._timekeeper.rest()
         self.levels.rest()
         self._supply.rest()
         self.schedules.rest()

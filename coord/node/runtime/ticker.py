@@ -1,8 +1,8 @@
 """The ticker: it advances time when nobody writes. On the leader, it proposes an empty entry when
 something is due.
 
-An idle cluster with nothing due writes nothing. Under load every entry advances time anyway, so the
-ticker adds none. Deadlines that are close together share one entry.
+Under load every entry advances time anyway, so the ticker adds none. Deadlines that are close
+together share one entry. Until something is due, `coord.node.runtime.timekeeper` records the time.
 """
 
 from __future__ import annotations
