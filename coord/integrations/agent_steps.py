@@ -32,6 +32,8 @@ from coord.client.runs.inputs import bare_name
 
 _MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes
 _MAX_CHUNK_CHARS: Final = 8_192  # a chunk of output has at most 64 KiB
+# These settings may hold credentials or trace IDs, which differ between replays.
+_TRANSPORT: Final = ("extra_headers", "extra_query", "metadata", "retry", "timeout")
 
 # A task may have thousands of runs, so its journal is grouped by run only once.
 _journals: WeakKeyDictionary[AsyncTaskContext, dict[str, dict[str, bytes]]] = WeakKeyDictionary()
@@ -137,6 +139,11 @@ class AgentSteps:
 def model_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings to record. Extra headers and the like may carry credentials."""
     return {k: one for k, one in given.items() if one is not None and not k.startswith("extra_")}
+
+
+def identifying_settings(given: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return the settings of one run that can change the model's answer, if there are any."""
+    return {k: one for k, one in given.items() if one is not None and k not in _TRANSPORT} or None
 
 
 def _label(name: str, call_id: str) -> str:

@@ -33,7 +33,12 @@ def _accepts(*args: Any, **options: Any) -> Test:
 
 def _uses(*names: str) -> Test:
     """The function's code has these local variables or attributes."""
-    return lambda found: {*found.__code__.co_varnames, *found.__code__.co_names} >= set(names)
+
+    def test(found: Any) -> bool:
+        code = found.__code__
+        return {*code.co_varnames, *code.co_cellvars, *code.co_names} >= set(names)
+
+    return test
 
 
 INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
@@ -51,6 +56,16 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
         "langgraph.pregel._task_status:read_task_statuses": _accepts([]),
         "langgraph.types:_interrupt_id": _accepts("", 0),
         "langgraph.types:interrupt": _uses("conf", "idx", "value", "resume"),
+    },
+    "pydantic-ai": {
+        "pydantic_ai:Agent._prepare_run": _uses(
+            "instructions",
+            "deferred_tool_results",
+            "model_settings",
+            "output_type",
+            "user_id",
+            "resolved_run_id",
+        ),
     },
     "openai-agents": {
         "agents.tool:_DEFAULT_FAILURE_HANDLED_ATTR": _equals(

@@ -23,7 +23,7 @@ from agents import (
 from agentnode import AsyncTaskContext, PermanentError
 from agentnode.handler.adapters import park, parks_on_change
 from coord.client import CoordError
-from coord.integrations.agent_steps import AgentSteps, async_context
+from coord.integrations.agent_steps import AgentSteps, async_context, identifying_settings
 from coord.integrations.openai_agents import approvals
 from coord.integrations.openai_agents.errors import FOR_THE_WORKER, unwrapped
 from coord.integrations.openai_agents.models import JournaledModel, JournaledProvider
@@ -72,7 +72,8 @@ async def run_agent(
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
     _check_arguments(agent, input, session, config)
-    run = Run(await _begin(ctx, agent, input, session, options), check_budgets(budget), stream)
+    steps = await _begin(ctx, agent, input, session, config, options)
+    run = Run(steps, check_budgets(budget), stream)
     durable = _JournaledAgents(run.steps, stream if isinstance(stream, Audience) else None).of(
         agent
     )
@@ -103,9 +104,14 @@ async def run_agent(
 
 
 async def _begin(
-    ctx: AsyncTaskContext, agent: Any, given: object, session: Any, options: dict[str, Any]
+    ctx: AsyncTaskContext,
+    agent: Any,
+    given: object,
+    session: Any,
+    config: RunConfig,
+    options: dict[str, Any],
 ) -> AgentSteps:
-    context = options.get("context")
+    context, settings = options.get("context"), config.model_settings
     return await AgentSteps.begin(
         ctx,
         agent.name,
@@ -115,6 +121,7 @@ async def _begin(
         session=None if session is None else session.session_id,
         conversation_id=options.get("conversation_id"),
         previous_response_id=options.get("previous_response_id"),
+        model_settings=None if settings is None else identifying_settings(vars(settings)),
     )
 
 

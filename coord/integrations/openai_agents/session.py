@@ -61,13 +61,13 @@ class CoordSession:
     async def get_items(self, limit: int | None = None) -> list[Any]:
         """Return the items, oldest first, or only the latest `limit`."""
         limit = resolve_session_limit(limit, self.session_settings)
-        return await self._perform("get", lambda history: history.read(limit))
+        return await self._perform("get", lambda history: history.read(limit), limit=limit)
 
     async def add_items(self, items: list[Any]) -> None:
         """Append items atomically."""
         if items:
             writer = Writer.current()
-            await self._perform("add", lambda history: history.append(items, writer))
+            await self._perform("add", lambda history: history.append(items, writer), items=items)
 
     async def pop_item(self) -> Any:
         """Remove and return the latest item, or None if there is none."""
@@ -77,7 +77,9 @@ class CoordSession:
         """Delete all items of the session."""
         await self._perform("clear", _History.clear)
 
-    async def _perform(self, name: str, operation: Callable[[_History], Awaitable[Any]]) -> Any:
+    async def _perform(
+        self, name: str, operation: Callable[[_History], Awaitable[Any]], **data: object
+    ) -> Any:
         run, write_id = current_run(), ""
 
         async def work(client: Client, fence: Fence | None) -> Any:
@@ -89,7 +91,10 @@ class CoordSession:
             # The SDK is saving the results of the turn's other tools. A step would make the failure
             # final, and a retry saves them with the repeated call.
             return [] if name == "get" else None
-        key = run.steps.next_key(f"session.{name}", self.session_id)
+        subject = self.session_id
+        if is_strict(run.steps.ctx):  # an adapter's step is identified by its key alone
+            subject = json.dumps([self._prefix, subject, data], sort_keys=True)
+        key = run.steps.next_key(f"session.{name}", subject)
         write_id = digest(f"{run.steps.ctx.task_id}/{key}")
         return await run.step(key, lambda: self._connection.run(work))
 

@@ -31,7 +31,7 @@ from agentnode.handler.adapters import is_strict, note_framework
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
-from coord.integrations.pydantic_ai import delegates, errors, inputs, stamps
+from coord.integrations.pydantic_ai import arguments, delegates, errors, inputs, stamps
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.tool_state import call_tool
@@ -97,6 +97,12 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         """Return the backend that turns Pydantic AI's operations into steps."""
         return _Backend(self.name, self.default_model_id, self._budget, self._has_event_handler)
 
+    def get_wrapper_toolset(self, toolset: Any) -> Any:
+        """Note the arguments of a run. The framework calls this while it prepares each one."""
+        if (task := async_context("CoordDurability")) is not None and is_strict(task):
+            arguments.note()
+        return super().get_wrapper_toolset(toolset)
+
     async def wrap_run(self, ctx: Any, *, handler: Any) -> Any:
         """Begin a run in the task's journal, or find the recorded one."""
         task = async_context("CoordDurability")
@@ -104,7 +110,7 @@ class CoordDurability(BaseDurabilityCapability[Any]):
             return await handler()
         delegates.note_durable_run(ctx)
         note_framework(task, "pydantic_ai", "pydantic_graph")
-        identity = inputs.identity_of(ctx) if is_strict(task) else {}
+        identity = inputs.identity_of(ctx) | arguments.of(ctx) if is_strict(task) else {}
         steps = await AgentSteps.begin(task, self.name, ctx.prompt, **identity)
         token = _run.set(Approvals(steps))
         try:

@@ -59,7 +59,7 @@ async def use(tool, customer):
     return tool
 
 
-async def pydantic(customer, instructions="Help.", gated=(), capabilities=(), **options):
+async def pydantic(customer, own_instructions="Help.", gated=(), capabilities=(), **options):
     async def model(messages, info):
         may_fail("model")
         calls = [ai.ToolCallPart(one, {}, one) for one in TOOLS]
@@ -75,7 +75,7 @@ async def pydantic(customer, instructions="Help.", gated=(), capabilities=(), **
     agent = ai.Agent(
         FunctionModel(model),
         name="desk",
-        instructions=instructions,
+        instructions=own_instructions,
         tools=[ai.Tool(call, name=one, requires_approval=one in gated) for one in TOOLS],
         capabilities=[*capabilities, HandleDeferredToolCalls(ask), CoordDurability()],
     )
@@ -98,7 +98,7 @@ class Model(agents.Model):
         return agents.ModelResponse(calls if "role" in input[-1] else [end], agents.Usage(), None)
 
 
-async def openai(customer, instructions="Help.", gated=()):
+async def openai(customer, instructions="Help.", gated=(), **options):
     async def call(run: agents.RunContextWrapper) -> str:
         return await use(run.tool_name, run.context)
 
@@ -113,7 +113,9 @@ async def openai(customer, instructions="Help.", gated=()):
     ]
     agent = agents.Agent(name="desk", instructions=instructions, model=Model(), tools=tools)
     session = CoordSession(customer.name)
-    result = await run_agent(agent, "help", context=customer, session=session, on_approval=ask)
+    result = await run_agent(
+        agent, "help", context=customer, session=session, on_approval=ask, **options
+    )
     return result.to_input_list()
 
 
@@ -221,6 +223,110 @@ async def test_the_history_identifies_a_run_but_its_timestamps_do_not(cluster):
     assert "message_history" in await parked(cluster, handle)
     draft = "old"
     assert await (await start(cluster, handler)).result(timeout_ms=86_400_000)
+
+
+def settings_of_run(temperature, token="a"):
+    settings = agents.ModelSettings(temperature=temperature, extra_headers={"token": token})
+    return {"run_config": agents.RunConfig(model_settings=settings)}
+
+
+@pytest.mark.parametrize(
+    ("run", "before", "after", "differs"),
+    [
+        (pydantic, {"instructions": "In French."}, {"instructions": "In Greek."}, True),
+        (
+            pydantic,
+            {"instructions": [lambda: "A", "B"]},
+            {"instructions": [lambda: "A", "C"]},
+            True,
+        ),
+        (pydantic, {"model_settings": {"seed": 1}}, {"model_settings": {"seed": 2}}, True),
+        (pydantic, {"model_settings": {"timeout": 1}}, {"model_settings": {"timeout": 2}}, False),
+        (pydantic, {"user_id": "ada"}, {"user_id": "eve"}, True),
+        (openai, settings_of_run(0), settings_of_run(1), True),
+        (openai, settings_of_run(0), settings_of_run(0, "rotated"), False),
+    ],
+)
+async def test_the_arguments_of_one_run_identify_it(cluster, run, before, after, differs):
+    options = before
+    handle = await start(cluster, lambda: run(Customer("ada"), **options))
+    await cluster.advance(minutes=1)
+    options = after
+    if differs:
+        assert "agent_run" in await parked(cluster, handle)
+    else:
+        assert await handle.result(timeout_ms=86_400_000)
+    assert PAID == ["ada"]
+
+
+async def test_concurrent_runs_keep_their_own_instructions(cluster):
+    def model(messages, info):
+        return ai.ModelResponse([ai.TextPart(info.instructions)])
+
+    async def handler():
+        agent = ai.Agent(FunctionModel(model), name="desk", capabilities=[CoordDurability()])
+        runs = await asyncio.gather(*(agent.run("hi", instructions=one) for one in languages))
+        seen.append([one.output for one in runs])
+        return runs
+
+    languages, seen = ["French", "Greek"], []
+    handle = await start(cluster, handler)
+    await cluster.advance(minutes=1)
+    languages.reverse()
+    assert await handle.result(timeout_ms=86_400_000)
+    assert seen == [["French", "Greek"], ["Greek", "French"]]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "differs"),
+    [
+        (lambda: True, lambda: True, False),
+        (lambda: True, lambda: False, True),
+        (lambda: ai.ToolDenied("no"), lambda: ai.ToolDenied("no"), False),
+        (lambda: ai.ToolDenied("no"), ai.ToolApproved, True),
+        (ai.ToolApproved, lambda: ai.ToolApproved(override_args={"cents": 1}), True),
+    ],
+)
+async def test_another_decision_never_gets_the_old_outcome(cluster, before, after, differs):
+    def model(messages, info):
+        is_new = len(messages) == 1
+        return ai.ModelResponse([ai.ToolCallPart("pay", {}, "c") if is_new else ai.TextPart("end")])
+
+    async def pay(cents: int = 5) -> int:
+        return cents
+
+    async def handler():
+        agent = ai.Agent(
+            FunctionModel(model),
+            name="desk",
+            output_type=[str, ai.DeferredToolRequests],
+            tools=[ai.Tool(pay, requires_approval=True)],
+            capabilities=[CoordDurability()],
+        )
+        history = (await agent.run("pay")).all_messages()
+        results = ai.DeferredToolResults(approvals={"c": decision()})
+        return (await agent.run(message_history=history, deferred_tool_results=results)).output
+
+    decision = before
+    handle = await start(cluster, handler)
+    await cluster.advance(minutes=1)
+    decision = after
+    if differs:
+        assert "deferred_tool_results" in await parked(cluster, handle)
+    else:
+        assert await handle.result(timeout_ms=86_400_000)
+
+
+async def test_the_items_that_a_run_adds_to_a_session_are_data(cluster):
+    class Notes(agents.RunHooks):
+        async def on_agent_end(self, *_):
+            await CoordSession("notes").add_items([{"role": "user", "content": note}])
+
+    note = "old"
+    handle = await start(cluster, lambda: openai(Customer("ada"), hooks=Notes()))
+    await cluster.advance(minutes=1)
+    note = "new"
+    assert "session.add" in await parked(cluster, handle)
 
 
 async def test_the_jitter_of_a_retry_does_not_park_the_run(cluster):

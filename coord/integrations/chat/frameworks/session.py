@@ -27,14 +27,16 @@ class TurnSession(CoordSession):
         self.session_id, self.session_settings = session.session_id, session.session_settings
         self._files, self._inner = files, copy.copy(session)
 
-        async def perform(name: str, operation: Callable[[_History], Awaitable[Any]]) -> Any:
+        async def perform(
+            name: str, operation: Callable[[_History], Awaitable[Any]], **data: object
+        ) -> Any:
             async def as_turn(history: _History) -> Any:
                 rows = _Rows(history, task_id)
                 if name == "get":
                     await rows.agree_with(transcript)
                 return await operation(rows if name == "add" else history)
 
-            return await session._perform(name, as_turn)
+            return await session._perform(name, as_turn, **data)
 
         vars(self._inner)["_perform"] = perform
 
