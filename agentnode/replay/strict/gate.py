@@ -170,11 +170,24 @@ class Gate:
 
     def _changed(self) -> None:
         self._progress += 1
+        if self.past.stalled_in is not None:
+            self._note_recovery()
         if self._run.branches.has_other_threads:
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self._run.services.loop.call_soon_threadsafe(self._release_with_lock)
         elif self._waiting or self._ending:
             self._release()
+
+    def _note_recovery(self) -> None:
+        """`explain` reports a stall until the journal has a later entry."""
+        judge = self.judge_of(self.past.stalled_in or "")
+        if judge is not None and judge.is_behind:
+            return
+        item, self.past.stalled_in = self.remark(Remark.RECOVERED, None), None
+        with contextlib.suppress(RuntimeError):  # the worker has ended
+            self._run.services.loop.call_soon_threadsafe(
+                self._run.journal.submit, [item], lambda _: None
+            )
 
     def _release_with_lock(self) -> None:
         with self._lock:

@@ -54,7 +54,8 @@ class Remark(StrEnum):
     DEFERRED = "deferred"  # the IDs of records: see `Judge.defer`
     MOVED = "moved"  # the ID of a record that is observed at this position
     KEPT = "kept"  # an item of `Notes.kept`
-    STALLED = "stalled"  # the ID of a record for which a replay has waited too long
+    STALLED = "stalled"  # the ID and scope of a record that a replay has not reached, and why
+    RECOVERED = "recovered"  # a later replay has caught up
     BEGUN = "begun"  # the key and marks of an effect that had not happened, and has other data now
     REVOKED = "revoked"  # see `agentnode.replay.strict.revoking`
 
@@ -127,6 +128,7 @@ class Past:
         self.parked: dict[str, Any] | None = None  # the note that awaits an operator
         self.kept_reasons: set[str] = set()
         self.stalls: Counter[str] = Counter()
+        self.stalled_in: str | None = None  # a scope, while `explain` reports a stall there
         self.effects: dict[str, tuple[JournalEntry, Hints]] = {}  # by key
         self.repeats: dict[Slot, int] = {}  # the positions of the failures that were dropped
         self.enclosing: dict[Slot, int] = {}  # with the number of the remark
@@ -187,7 +189,8 @@ class Past:
             case Remark.KEPT:
                 self.notes.kept[content[0]] = content[1]
             case Remark.STALLED:
-                self.stalls[content] += 1
+                self.stalls[content[0]] += 1
+                self.stalled_in = content[1] if entry is self.entries[-1] else None
             case Remark.BEGUN:
                 self.effects[content[0]] = self.effects[content[0]][0], hints_in(content[1])
 

@@ -31,6 +31,11 @@ from agentnode.replay.strict.run_state import RunState
 from coord.client.journal_types import PARKED_KEY
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
+_STALL: Final = (
+    "because a branch kept awaiting something other than a durable call, or a timeout fired first."
+    " If the code has changed, or allows less concurrency, roll back. Otherwise move that wait into"
+    " a step"
+)
 
 
 class ParkingRules(RunState):
@@ -63,9 +68,7 @@ class ParkingRules(RunState):
             self._halt(None)
             return
         reason = (
-            f"{_MAX_STALLS + 1} replays have not reached {record}, because a branch kept awaiting"
-            " something other than a durable call, or a timeout fired first. If the code has"
-            " changed, or allows less concurrency, roll back. Otherwise move that wait into a step."
+            f"{_MAX_STALLS + 1} replays have not reached {record}, {_STALL}."
             " --keep lets the handler observe the recorded outcomes in another order"
         )
         self._halt(Change(reason, record, is_about_order=True))
@@ -135,9 +138,15 @@ class ParkingRules(RunState):
             return Unhandled(bounded(note["reason"]), changed=True)
         if (record := self._stalled) is None:
             return None
-        await self._write(self.gate.remark(Remark.STALLED, record.id))
+        count = self.gate.past.stalls[record.id] + 1
+        scope = next(at for at, records in self.gate.past.records.items() if record in records)
+        text = (
+            f"it has not reached {record}, {_STALL}. This was stall {count}; the run is parked at"
+            f" stall {_MAX_STALLS + 1}"
+        )
+        await self._write(self.gate.remark(Remark.STALLED, [record.id, scope, text]))
         # Replays that hold each other's permits must not return together.
-        delay_ms = random.randint(1_000, 5_000) * (1 + self.gate.past.stalls[record.id])
+        delay_ms = random.randint(1_000, 5_000) * count
         reason = f"the replay has waited too long for a branch to reach {record}, and will restart"
         return Unhandled(reason, delay_ms=delay_ms)
 

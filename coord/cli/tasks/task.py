@@ -39,6 +39,7 @@ from coord.cli.values import json_argument, payload_argument
 from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
 from coord.client.diagnosis.failures import has_failed
 from coord.client.diagnosis.retries import find_retries, summary_with
+from coord.client.diagnosis.stalls import with_stall
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -284,6 +285,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
             task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
         cause = await find_cause(client, task)
+        found = await with_stall(client, task_id, found)
         retries = await find_retries(client, task_id, found)
     if retries:
         found = replace(found, summary=summary_with(found, retries))

@@ -28,6 +28,7 @@ from coord.client import (
 from coord.client.diagnosis.failures import diagnose_failure, has_failed
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import AnyRun, read_run
+from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.tasks.task_types import options_shown, type_warnings
 
@@ -306,6 +307,7 @@ class _Tools:
     async def _explain_task(self, task_id: str) -> Json:
         task = await self._client.tasks._latest.get(task_id)
         found = await self._client.tasks.explain(task_id := task.task_id)
+        found = await with_stall(self._client, task_id, found)
         facts = _task_json(task) | {"summary": found.summary, "reasons": list(found.reasons)}
         facts |= await self._cause(task)
         if retries := await find_retries(self._client, task_id, found):

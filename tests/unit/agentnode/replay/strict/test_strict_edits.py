@@ -9,6 +9,7 @@ import pydantic
 import pytest
 
 from agentnode import Agent, ApprovalRejectedError, hours
+from coord.client.diagnosis.stalls import with_stall
 from coord.node.rpc.server import Driver
 from coord.testing import LocalCluster
 from tests.support.strict import App, act, charge, check, slowly, world, write
@@ -447,20 +448,46 @@ async def test_a_changed_run_parks_instead_of_dying_before_its_records(app):
     assert "raises ValueError: too much, but the run had continued" in await app.parked()
 
 
+async def crawl(ctx, concurrency, last_step_s=0):
+    permits = asyncio.Semaphore(concurrency)
+
+    async def one(what, seconds):
+        async with permits:
+            return await ctx.step(slowly, what, seconds)
+
+    found = await asyncio.gather(one("a", 2), one("b", 1))
+    await ctx.wait("go")
+    if last_step_s:
+        await ctx.step(asyncio.sleep, last_step_s)
+    return found
+
+
+async def test_a_stall_is_explained_until_a_replay_gets_past_it(app):
+    async def explained():
+        task_id = app.task.task_id
+        return await with_stall(app.cluster.client, task_id, await app.tasks.explain(task_id))
+
+    await app.deploy(crawl, 2)
+    await app.deploy(crawl, 1)
+    await app.task.signal("go")
+    await app.cluster.advance(5)
+    assert "REPLAY_STALLED" not in (await explained()).reasons
+    for seconds in 6, 10:  # while the task waits for its next replay, and during that
+        await app.cluster.advance(seconds)
+        why = await explained()
+        assert "replay is stalled: it has not reached step 'slowly' of entry" in why.summary
+        assert "allows less concurrency, roll back" in why.summary
+        assert "stall 1;" in why.summary
+    assert why.state.name == "CLAIMED"
+    await app.deploy(crawl, 2, 600)
+    why = await explained()
+    assert (why.state.name, "REPLAY_STALLED" in why.reasons) == ("CLAIMED", False)
+    await app.cluster.advance(600)
+    assert await app.result() == ["a", "b"]
+
+
 async def test_less_concurrency_parks_until_an_operator_allows_another_order(app, monkeypatch):
     monkeypatch.setattr("agentnode.replay.strict.run_parking._MAX_STALLS", 1)
-
-    async def crawl(ctx, concurrency):
-        permits = asyncio.Semaphore(concurrency)
-
-        async def one(what, seconds):
-            async with permits:
-                return await ctx.step(slowly, what, seconds)
-
-        found = await asyncio.gather(one("a", 2), one("b", 1))
-        await ctx.wait("go")
-        return found
-
     await app.deploy(crawl, 2)
     await app.deploy(crawl, 1)
     await app.signal()
