@@ -17,6 +17,7 @@ from typing import Any
 from agentnode.replay.branches import Branch
 from agentnode.replay.failures import chain_of
 from agentnode.replay.slots import Slot
+from agentnode.replay.strict.thread_futures import WatchedFuture
 
 
 @dataclass(slots=True, eq=False)
@@ -26,7 +27,7 @@ class Failure:
     slot: Slot
     inside: str
     branch: Branch
-    task: asyncio.Task[Any] | None
+    task: asyncio.Task[Any] | WatchedFuture | None
     event: int
     error: BaseException | None = None  # None until the handler sees it
     is_answered: bool = False
@@ -40,6 +41,8 @@ class Failure:
             child = one
         if child is not None:
             return child.began_at >= self.event
+        if isinstance(self.task, WatchedFuture):
+            return branch is self.branch or self.task.is_read
         # asyncio sets this flag until someone has retrieved the task's exception.
         is_unnoticed = getattr(self.task, "_log_traceback", False) and event > self.event
         return branch is self.branch or not is_unnoticed

@@ -32,26 +32,29 @@ from agentnode.replay.strict.records import (
 from agentnode.replay.strict.run_failures import FailureRules
 from agentnode.replay.strict.run_mistakes import MistakeRules
 from agentnode.replay.strict.run_parking import ParkingRules
+from agentnode.replay.strict.run_threads import ThreadRules, site_of
 from coord.client.journal_types import STRICT_HINT
 
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
 
-class StrictRun(MistakeRules, FailureRules, ParkingRules):
+class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
     """Identifies each call, matches it with its record, and admits it."""
 
     def _origin(self, scope: Scope | None, function: object) -> Origin:
         frame = sys._getframe(2)
         while frame.f_back is not None and _is_sdk(frame.f_globals.get("__name__")):
             frame = frame.f_back
-        handling = sys.exception()
+        handling, thread = sys.exception(), self.branches.calling() if self.in_threads else None
+        if scope is None and self.branches.has_other_threads:
+            self.check_threads(frame)
         return Origin(
-            site=f"{frame.f_code.co_filename.rpartition('/')[2]}:{frame.f_lineno}",
+            site=site_of(frame),
             scope=scope,
             inside="" if scope is None else scope.slot.scope,
             handling=handling,
-            thread=self.branches.calling() if self.in_threads else None,
+            thread=thread,
         )
 
     def step_of(

@@ -28,6 +28,7 @@ from agentnode.replay.strict.records import (
     name_and_data,
 )
 from agentnode.replay.strict.run_state import RunState
+from agentnode.replay.strict.thread_futures import future_of
 
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (
@@ -56,7 +57,8 @@ class FailureRules(RunState):
 
     def _failure_of(self, visit: Visit) -> Failure:
         inside = "" if visit.call.kind is Kind.WAIT else visit.origin.inside
-        failure = Failure(visit.slot, inside, visit.caller, visit.task, self.branches.events + 1)
+        task = visit.task or (future_of(visit.caller.work) if self.in_threads else None)
+        failure = Failure(visit.slot, inside, visit.caller, task, self.branches.events + 1)
         failure = self._answers.add(failure, visit.call.identity)
         if visit.slot.failure and visit.slot.failure.position < self._revocations.final_before:
             self._answers.settle(failure)

@@ -1,0 +1,72 @@
+"""The part of a strict run that rejects what the threads of a plain handler could not replay."""
+
+from __future__ import annotations
+
+import threading
+from functools import cached_property
+from types import FrameType
+from typing import Final, NoReturn
+
+from agentnode.replay.scope import current_step
+from agentnode.replay.strict import thread_waits
+from agentnode.replay.strict.data import is_library
+from agentnode.replay.strict.run_state import RunState
+from agentnode.replay.strict.thread_locks import held_locks
+
+_TIMEOUT: Final = (
+    "the handler stopped waiting for its other threads after a timeout, and they make durable"
+    " calls. That timeout is not recorded, so a replay could get their outcomes instead. Set the"
+    " timeout inside the step, or declare the handler with `async def` and use asyncio.timeout"
+)
+_LOCK: Final = (
+    "several threads make durable calls while they hold {name!r}. The order in which they get it is"
+    " not recorded, so a replay could deadlock. Take it inside the step's function, or limit"
+    " concurrency with the size of the pool"
+)
+
+
+class ThreadRules(RunState):
+    _timed_out_at = ""  # the site of a wait that has expired
+
+    @cached_property
+    def _holders(self) -> dict[object, int]:
+        """The first thread that made a call under each lock."""
+        return {}
+
+    def watch_thread(self) -> None:
+        super().watch_thread()
+        thread_waits.watch(self._on_timeout)
+
+    def _on_timeout(self, frame: FrameType) -> None:
+        if not self.is_recording or current_step() is not None or not self._is_own(frame):
+            return
+        self._timed_out_at = site_of(frame)
+        if self.branches.has_other_threads:
+            self._stop_after_timeout()
+
+    def _stop_after_timeout(self) -> NoReturn:
+        with self._lock:
+            judge = self.gate.judge_of("")
+            if judge is not None and (record := judge.next or judge.awaited()) is not None:
+                self.stalls(record)  # this replay is slower than the run was
+                raise self.suspension()
+        self.reject(_TIMEOUT, self._timed_out_at)
+
+    def check_threads(self, frame: FrameType) -> None:
+        """Check a call outside any step, once other threads make calls too."""
+        if not self.is_recording:
+            return
+        if self._timed_out_at:
+            self._stop_after_timeout()
+        thread = threading.get_ident()
+        for name, lock in held_locks(frame, self._is_own):
+            if self._holders.setdefault(lock, thread) != thread:
+                self.reject(_LOCK.format(name=name), site_of(frame))
+
+    def _is_own(self, frame: FrameType) -> bool:
+        return not is_library(str(frame.f_globals.get("__name__")), self._identities.application)
+
+
+def site_of(frame: FrameType) -> str:
+    """Return the file and line of a frame, for messages."""
+    return f"{frame.f_code.co_filename.rpartition('/')[2]}:{frame.f_lineno}"

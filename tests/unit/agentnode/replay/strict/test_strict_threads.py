@@ -1,0 +1,163 @@
+"""Timeouts, locks and failures in the thread pool of a plain handler."""
+
+import concurrent.futures
+import contextlib
+import queue
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.support.strict import act, world
+
+WAITS = {
+    "result": lambda future: future.result(timeout=0.01),
+    "immediately": lambda future: future.exception(timeout=0),
+    "wait": lambda future: concurrent.futures.wait([future], timeout=0.01),
+    "as_completed": lambda future: next(concurrent.futures.as_completed([future], timeout=0.05)),
+    "queue": lambda future: queue.Queue().get(timeout=0.01),
+}
+
+
+async def ended(app, states=("COMPLETED", "DEAD")):
+    """Virtual time does not wait for the threads of a pool."""
+    while not (task := await app.get()).parked and task.state.name not in states:
+        await app.cluster.advance(10)
+
+
+@pytest.mark.parametrize("has_begun", [True, False])
+@pytest.mark.parametrize("how", WAITS)
+async def test_a_timeout_around_a_job_is_rejected(app, how, has_begun):
+    def report(ctx):
+        begun, timed_out = threading.Event(), threading.Event()
+
+        def slow():
+            begun.set()
+            timed_out.wait()
+
+        def job():
+            if not has_begun:
+                slow()
+            ctx.step(slow)
+
+        with ThreadPoolExecutor(1) as pool:
+            future = pool.submit(job)
+            begun.wait()
+            with contextlib.suppress(Exception):
+                WAITS[how](future)
+            timed_out.set()
+        return "late"
+
+    await app.deploy(report)
+    await ended(app)
+    assert "Set the timeout inside the step" in await app.error()
+
+
+async def test_timeouts_that_hide_no_durable_call_are_allowed(app):
+    def poll():
+        with contextlib.suppress(queue.Empty):
+            queue.Queue().get(timeout=0.001)
+
+    def report(ctx):
+        with ThreadPoolExecutor(1) as pool:
+            first = pool.submit(ctx.step, act, "a").result(timeout=600)
+        threading.Event().wait(0.001)
+        ctx.step(poll)
+        ctx.sleep(10_000)
+        return first
+
+    def without_pool(ctx):
+        poll()
+        ctx.step(act, "b")
+        ctx.sleep(10_000)
+        return "b"
+
+    for handler, result in (report, "a"), (without_pool, "b"):
+        app.task = None
+        await app.deploy(handler)
+        await ended(app)
+        assert await app.result() == result
+
+
+async def test_a_timeout_in_a_slow_replay_replays_again(app):
+    is_slow = []
+
+    def report(ctx):
+        may_call = threading.Event()
+
+        def job():
+            may_call.wait()
+            return ctx.step(act, "a")
+
+        with ThreadPoolExecutor(1) as pool:
+            future, timeout = pool.submit(job), is_slow.pop() if is_slow else None
+            try:
+                if timeout is None:
+                    may_call.set()
+                answer = future.result(timeout)
+            except TimeoutError:
+                answer = "late"
+            finally:
+                may_call.set()
+        ctx.wait("go")
+        return answer
+
+    await app.deploy(report)
+    await ended(app, ["SUSPENDED"])
+    is_slow.append(0.001)
+    await app.signal()
+    await ended(app)
+    assert (await app.result(), world.ledger, is_slow) == ("a", ["a"], [])
+
+
+@pytest.mark.parametrize("kind", [threading.Lock, threading.RLock, threading.Semaphore])
+@pytest.mark.parametrize("is_inside", [False, True])
+async def test_a_lock_belongs_inside_the_step(app, kind, is_inside):
+    def save_all(ctx):
+        lock, together = kind(), threading.Barrier(2)
+
+        def save(item):
+            with lock:
+                return act(item)
+
+        def job(item):
+            together.wait()
+            if is_inside:
+                return ctx.step(save, item)
+            with lock:
+                return ctx.step(act, item)
+
+        with ThreadPoolExecutor(2) as pool:
+            return list(pool.map(job, "ab"))
+
+    await app.deploy(save_all)
+    await ended(app)
+    if is_inside:
+        assert await app.result() == ["a", "b"]
+    else:
+        assert "while they hold 'lock'" in await app.error()
+
+
+@pytest.mark.parametrize("read", ["last", "result", "exception", "after joining"])
+async def test_only_a_handler_that_has_read_a_future_answers_its_failure(app, read):
+    def upload(ctx):
+        with ThreadPoolExecutor(1) as pool:
+            future = pool.submit(ctx.step, act, "upload")
+            if not world.ledger:  # in the first attempt, the job fails before the next call
+                concurrent.futures.wait([future])
+            if read in ("result", "exception"):
+                with contextlib.suppress(ConnectionError):
+                    getattr(future, read)()
+            if read == "after joining":
+                pool.shutdown()
+            ctx.step(act, "other")
+            return future.result()
+
+    world.outages["upload"] = 1
+    await app.deploy(upload)
+    await ended(app)
+    if read in ("last", "after joining"):
+        assert (await app.result(), world.ledger) == ("upload", ["other", "upload"])
+    else:
+        assert "is final" in await app.error()
+        assert world.ledger == ["other"]
