@@ -526,7 +526,7 @@ FIRST = {
     "filter": 3, "sync": 5, "own copy": 2, "second vote": 15, "drift": 3, "promises": 2,
     "deduplication": 14, "one member": 1, "learners": 2, "failed syncs": 24, "own batches": 2,
     "effects": 6, "revocations": 6, "waiting claims": 7, "failures": 6, "nodes": 2,
-    "compensation": 59, "signals": 1,
+    "compensation": 59, "signals": 1, "late timers": 1,
 }  # fmt: skip
 SEARCHED = 60
 
