@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 from contextvars import ContextVar
 from types import FrameType
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from pydantic_ai import Agent, TemplateStr
 
@@ -34,7 +34,7 @@ def note() -> None:
         "run_instructions": _instructions(given["instructions"]),
         "deferred_tool_results": _results(given["deferred_tool_results"]),
         "model_settings": settings if callable(settings) else identifying_settings(settings or {}),
-        "output_type": given["output_type"],
+        "output_type": _output_type(given["output_type"]),
         "user_id": given["user_id"],
     }
     _noted.set((given["resolved_run_id"], data))
@@ -56,6 +56,13 @@ def _instructions(given: Any) -> list[Any] | None:
     is_several = isinstance(given, Sequence) and not isinstance(given, str)
     parts = [one for one in (given if is_several else [given]) if one]
     return [str(one) if isinstance(one, TemplateStr) else one for one in parts] or None
+
+
+def _output_type(given: Any) -> Any:
+    """A generic type or a union counts by its members, because its own form depends on the version
+    of Python."""
+    members = given if isinstance(given, list | tuple) else get_args(given)
+    return [_output_type(one) for one in members] if members else given
 
 
 def _results(results: Any) -> dict[str, Any] | None:

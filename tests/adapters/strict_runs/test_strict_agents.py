@@ -242,6 +242,7 @@ def settings_of_run(temperature, token="a"):
         ),
         (pydantic, {"model_settings": {"seed": 1}}, {"model_settings": {"seed": 2}}, True),
         (pydantic, {"model_settings": {"timeout": 1}}, {"model_settings": {"timeout": 2}}, False),
+        (pydantic, {"output_type": str | int}, {"output_type": str | float}, True),
         (pydantic, {"user_id": "ada"}, {"user_id": "eve"}, True),
         (openai, settings_of_run(0), settings_of_run(1), True),
         (openai, settings_of_run(0), settings_of_run(0, "rotated"), False),
@@ -259,15 +260,29 @@ async def test_the_arguments_of_one_run_identify_it(cluster, run, before, after,
     assert PAID == ["ada"]
 
 
-async def test_concurrent_runs_keep_their_own_instructions(cluster):
+@pytest.mark.parametrize("how", ["run", "run_stream", "iter"])
+async def test_concurrent_runs_keep_their_own_instructions(cluster, how):
     def model(messages, info):
         return ai.ModelResponse([ai.TextPart(info.instructions)])
 
+    async def stream(messages, info):
+        yield info.instructions
+
+    async def answer(agent, language):
+        if how == "run":
+            return (await agent.run("hi", instructions=language)).output
+        async with getattr(agent, how)("hi", instructions=language) as run:
+            if how == "run_stream":
+                return await run.get_output()
+            async for _ in run:
+                pass
+            return run.result.output
+
     async def handler():
-        agent = ai.Agent(FunctionModel(model), name="desk", capabilities=[CoordDurability()])
-        runs = await asyncio.gather(*(agent.run("hi", instructions=one) for one in languages))
-        seen.append([one.output for one in runs])
-        return runs
+        fake = FunctionModel(model, stream_function=stream)
+        agent = ai.Agent(fake, name="desk", capabilities=[CoordDurability()])
+        seen.append(await asyncio.gather(*(answer(agent, one) for one in languages)))
+        return "done"
 
     languages, seen = ["French", "Greek"], []
     handle = await start(cluster, handler)
