@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failureFrom } from "./connection.js";
 import { type CoordError, hasReason } from "./errors.js";
 import * as pb from "./protocol.js";
+/** @internal */
 import { type Transport, isRetryable } from "./transport.js";
 import { fromJson } from "./values.js";
 
@@ -86,6 +87,7 @@ async function* stored(transport: Transport, taskId: string, position: Position)
   }
 }
 
+/** @internal */
 export async function* follow(transport: Transport, taskId: string): AsyncGenerator<OutputEvent, void> {
   const position = new Position();
   for await (const { fencingToken, chunks, isDurable, last, mergedInto } of updates(transport, taskId, position)) {

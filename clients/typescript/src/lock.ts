@@ -4,6 +4,7 @@ import { CoordError, TimeoutError } from "./errors.js";
 import * as pb from "./protocol.js";
 import { currentScope, within } from "./scope.js";
 import { PROCESS_NAME, Session } from "./session.js";
+/** @internal */
 import type { Transport } from "./transport.js";
 import { duration } from "./values.js";
 
@@ -18,6 +19,7 @@ export interface Lock {
 
 const MAX_WAIT_MS = 60_000;
 
+/** @internal */
 export async function acquire(transport: Transport, name: string, waitMs: number, ttlMs: number): Promise<Lock> {
   const scope = currentScope();
   const deadline = performance.now() + waitMs;
