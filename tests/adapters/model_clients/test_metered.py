@@ -32,7 +32,7 @@ from pydantic_ai.providers.openai import OpenAIProvider
 from pydantic_ai.usage import RequestUsage
 
 from agentnode import Agent, Context, Retry, TaskFailedError
-from coord.client import Budget
+from coord.client import Budget, TaskState
 from coord.integrations.model_calls import prices
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
@@ -542,3 +542,29 @@ async def test_googles_interactions_are_billed() -> None:
 def test_anything_else_is_refused(client: object) -> None:
     with pytest.raises(TypeError, match="metered takes a client of openai"):
         metered(client)
+
+
+@pytest.mark.parametrize(
+    "way", [one if one in ADAPTERS else pytest.param(one, marks=pytest.mark.long) for one in WAYS]
+)
+async def test_a_hard_budget_holds_back_the_request_without_a_worker(way: str) -> None:
+    provider, agent = Provider(), Agent()
+    ways = provider.ways()
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> Any:
+        return await ways.ask(ctx, way, "Hi")
+
+    async with LocalCluster() as cluster:
+        limits = cluster.client.limits
+        await limits.set("tokens", budget=Budget(1, hard=True), by="tenant")
+        await limits.set_key_budget("tokens", "", 0)
+        cluster.work(agent)
+        handle = await work.submit()
+        await cluster.advance(seconds=30)
+        task = await cluster.client.tasks.get(handle.task_id)
+        assert (task.state, provider.requests) == (TaskState.READY, [])
+        await limits.set_key_budget("tokens", "", 1)
+        await handle.result()
+        assert (len(provider.requests), (await limits.get_key("tokens", "")).spent) == (1, 120)
+        assert not (await cluster.client.history.cost()).total.unknown_calls
