@@ -48,6 +48,7 @@ class FakeClient:
             "cluster.status": UnavailableError("no node", "UNREACHABLE"),
             "history.get": NotFoundError("no such run", "RUN_NOT_FOUND"),
             "bulk.count": UnavailableError("no node", "UNREACHABLE"),
+            "journal.read": [],
             "limits.keys": [],
             "queues.task_types": [],
             "workers.list": [],  # no worker has declared an offer

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from agentnode.replay.strict.records import Remark
 from coord.client import Compare, Delete, Get, JournalEntry, JournalState, Put, Stale
 from coord.client.cluster_types import ClusterStatus, LeaderTransfer
 from coord.client.task_spec import TaskSpec
@@ -349,6 +350,13 @@ def test_cancel_retry_redrive_explain(cli: Cli) -> None:
     assert cli("task", "redrive", "q", "-o", "json").json == {"queue": "q", "redriven": 3}
     assert cli("task", "explain", "t1").out.startswith("Two tasks go first.\n")
     assert cli("task", "explain", "t1", "-o", "json").json["reasons"] == ["BEHIND"]
+    stall = Remark.STALLED.item(["record", "", "it has not reached step 'save'"], 1, 9)
+    key, size = stall.key.partition("\x1f")[0], len(stall.outcome)
+    entry = JournalEntry(7, stall.state, key, stall.outcome, size, 9, 1, "w1", 5_000)
+    cli.client.replies["journal.read"] = [entry]
+    assert (
+        "Its replay is stalled: it has not reached step 'save'." in cli("task", "explain", "t1").out
+    )
 
 
 def test_the_journal_of_a_task(cli: Cli) -> None:
