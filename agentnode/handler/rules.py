@@ -21,11 +21,6 @@ def shows_strict_rules(claim: ClaimedTask) -> bool | None:
     return None if left is None else uses_strict_rules(left.journal, left.wait_key)
 
 
-def application_of(function: object) -> str:
-    """Return the top-level package of a handler."""
-    return str(getattr(function, "__module__", "")).partition(".")[0]
-
-
 async def new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
     """Return the run for a claim. Raises what `Journal.load` raises."""
     is_strict, left = shows_strict_rules(held.claim), held.claim.handover
@@ -33,7 +28,7 @@ async def new_run(handler: Handler, held: HeldTask, services: ContextServices) -
         is_strict = uses_strict_rules(await Journal(held, services.journal).load(), "")
     run: Run
     if handler.strict if is_strict is None else is_strict:
-        run = StrictRun(held, services, str(handler.source), application_of(handler.function))
+        run = StrictRun(held, services, str(handler.source), handler.function)
     else:
         run = DefaultRun(held, services, handler.source)
     run.permanent = handler.permanent

@@ -14,7 +14,6 @@ from agentnode.base.durations import Duration
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, _RegistryHolder, checked_aliases, is_async
-from agentnode.handler.rules import application_of
 from agentnode.replay.inputs.capture import checked_setting
 from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.connections import Connections
@@ -425,7 +424,7 @@ class Agent(_RegistryHolder):
         task: PlainTask[..., Any] | CoroutineTask[..., Any]
         task = kind(function, signature, self._connections, found, aliases, version, middleware)
         task._owners = self.registry._owners
-        task._strict_in = application_of(function) if self.strict else None
+        task._strict_handler = function if self.strict else None
         return task
 
 

@@ -15,7 +15,7 @@ from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, Journ
 from agentnode.base.services import ContextServices
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler
-from agentnode.handler.rules import application_of, shows_strict_rules
+from agentnode.handler.rules import shows_strict_rules
 from agentnode.replay.calls import Call
 from agentnode.replay.default.dry_run import DefaultDryRun
 from agentnode.replay.inputs.capture import input_of
@@ -112,9 +112,9 @@ def _new_run(
 ) -> DefaultDryRun | StrictDryRun:
     is_strict = shows_strict_rules(recording.claim)
     rules: type[DefaultDryRun | StrictDryRun] = DefaultDryRun
-    options = [handler.source]
+    options: list[object] = [handler.source]
     if handler.strict if is_strict is None else is_strict:
-        rules, options = StrictDryRun, [str(handler.source), application_of(handler.function)]
+        rules, options = StrictDryRun, [str(handler.source), handler.function]
     state, is_from_file = recording.state, recording.is_from_file
     return rules(
         held, services, *options, previews=previews, state=state, is_from_file=is_from_file

@@ -29,7 +29,7 @@ class Branch:
     coroutine."""
 
     __slots__ = (
-        *("began_at", "cleanup", "function", "has_spawned", "hint"),
+        *("began_at", "cleanup", "function", "has_spawned", "has_waited", "hint"),
         *("knows_failures", "parent", "timeouts", "work"),
     )
 
@@ -40,6 +40,7 @@ class Branch:
         self.began_at = 0  # see `Branches.events`
         self.function = ""  # in a strict run: see `agentnode.replay.strict.records`
         self.has_spawned = False
+        self.has_waited = False  # in a strict run: see `agentnode.replay.strict.sharing`
         self.knows_failures = True  # of children: false if it was started before the first one
         # It was started while an exception was being handled.
         self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)

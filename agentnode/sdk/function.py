@@ -57,7 +57,7 @@ class TaskFunction(Generic[P, R]):
     `name` is the task type, and `function` is the undecorated function.
     """
 
-    _strict_in: str | None = None  # the application's package, if the agent is strict
+    _strict_handler: object = None  # the function, if the agent is strict
 
     def __init__(
         self,
@@ -333,7 +333,7 @@ class PlainTask(TaskFunction[P, R]):
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, and return what it returns."""
-        context = local.plain_context(self.name, self._strict_in)
+        context = local.plain_context(self.name, self._strict_handler)
         result: R = self.function(*self._signature.with_context(context, args), **kwargs)
         return result
 
@@ -343,6 +343,8 @@ class CoroutineTask(TaskFunction[P, R]):
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, and return what it returns."""
-        context = local.coroutine_context(self.name, self._connections.current, self._strict_in)
+        context = local.coroutine_context(
+            self.name, self._connections.current, self._strict_handler
+        )
         result: R = await self.function(*self._signature.with_context(context, args), **kwargs)
         return result

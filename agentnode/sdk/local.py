@@ -38,24 +38,24 @@ _EVER_MS: Final = 366 * 86_400_000
 
 
 def coroutine_context(
-    task_name: str, client: Callable[[], Client], application: str | None = None
+    task_name: str, client: Callable[[], Client], handler: object = None
 ) -> AsyncTaskContext:
     """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`.
-    With the package of an `application`, the call follows the strict rules."""
+    With a `handler`, the call follows the strict rules."""
     held, services = _held(task_name), local_services(asyncio.get_running_loop(), client)
-    return AsyncTaskContext(held, services, _strict_run(held, services, application))
+    return AsyncTaskContext(held, services, _strict_run(held, services, handler))
 
 
-def plain_context(task_name: str, application: str | None = None) -> TaskContext:
+def plain_context(task_name: str, handler: object = None) -> TaskContext:
     """Return a context for a plain function in any thread."""
     held, services = _held(task_name), local_services(None, _no_client)
-    if (run := _strict_run(held, services, application)) is not None:
+    if (run := _strict_run(held, services, handler)) is not None:
         run.watch_thread()
     return _PlainContext(held, services, run)
 
 
-def _strict_run(held: HeldTask, services: ContextServices, application: str | None) -> Run | None:
-    return None if application is None else StrictRun(held, services, "", application)
+def _strict_run(held: HeldTask, services: ContextServices, handler: object) -> Run | None:
+    return None if handler is None else StrictRun(held, services, "", handler)
 
 
 def _no_client() -> Client:

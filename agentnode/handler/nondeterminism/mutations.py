@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from agentnode.handler.nondeterminism.application import Application
 from agentnode.handler.nondeterminism.names import CONTEXT, Function, Instance, member
-from agentnode.replay.strict.data import is_library
+from agentnode.replay.strict.application import is_library
 
 _CONTAINERS: Final = frozenset({"list", "dict", "set", "deque", "defaultdict", "Counter"})
 _LITERALS: Final = (ast.List, ast.Dict, ast.Set, ast.ListComp, ast.DictComp, ast.SetComp)

@@ -86,6 +86,7 @@ class NumberedBranches(Branches):
         found: Branch | None = getattr(self._jobs, "branch", None)
         if found is None or found.work is not job:
             found = self._jobs.branch = Branch(THREAD, self.root, job)
+            found.has_waited = True  # for its thread, at least
             found.function = _function_mark(job.f_code.co_qualname)
             # A queued job was started with the others that run its function in its pool.
             found.began_at = self._fan_outs.setdefault((queue, job.f_code), self.events)
@@ -99,6 +100,12 @@ class NumberedBranches(Branches):
         others = ((task, one) for task, one in self.tasks() if task not in in_calls)
         active = (pair for pair in others if not self._awaits_framework(pair[1]))
         return max((_of_task(task, one) for task, one in active), default=Activity.NONE)
+
+    def note_waiting(self, in_calls: Container[object]) -> None:
+        """Mark the tasks that sleep or wait for a permit, except for those that are `in_calls`."""
+        for task, one in self._others.items():
+            if not (one.has_waited or task in in_calls):
+                one.has_waited = _of_task(task, one) >= Activity.SLEEPING
 
     def _awaits_framework(self, branch: Branch) -> bool:
         """Return whether a framework waits in this branch for another one of its tasks."""

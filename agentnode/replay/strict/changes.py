@@ -1,7 +1,8 @@
 """Detects a step that changes its data. A replayed step does not run, so the change would be lost.
 
 While other branches run, they may change the same data. A coroutine's own changes are those that
-happen between its awaits, in its tasks, or while it awaits a thread."""
+happen between its awaits, in its tasks, or while it awaits a thread. It may undo such a change
+before it returns, unless another branch changes the same value too, as a consumer does."""
 
 from __future__ import annotations
 
@@ -9,30 +10,31 @@ import gc
 import inspect
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from functools import partial
 from operator import is_
-from types import BuiltinMethodType, CellType, FunctionType, MethodType
+from types import CellType, SimpleNamespace
 from typing import Any, Final
-
-import msgpack
 
 from agentnode.base.ports import JournalWrite
 from agentnode.replay.calls import Call
 from agentnode.replay.functions import inner_function, parameter_name
 from agentnode.replay.identities import has_fields
 from agentnode.replay.slots import Slot
-from agentnode.replay.strict.containers import content_of, has_content
+from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.containers import content_of, is_container, state_of
 from agentnode.replay.strict.data import (
     ATTRIBUTE,
     CAPTURED,
     FUNCTION,
+    FUNCTIONS,
     OWNER,
     Data,
     Reader,
+    State,
     UnusableError,
+    image_of,
 )
 
-_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes})
+_UNREADABLE: Final = ""  # in place of a name, once the data cannot be read any more
 
 Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
 """Called with the name of what a call has changed. It returns items to write, or raises."""
@@ -41,24 +43,28 @@ Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
 class Watch:
     """The data of one call, as it was when its function started."""
 
-    def __init__(self, call: Call, application: str, report: Report, *, is_alone: bool) -> None:
+    def __init__(
+        self, call: Call, application: Application, report: Report, *, is_alone: bool
+    ) -> None:
         self._call, self._application, self._report = call, application, report
         self._is_alone = is_alone
         self._before: Data = call.data if is_alone else self._read()
-        self._images = {
-            name: _image_of(one)
-            for name, one in self._before.values.items()
-            if type(one) not in _IMMUTABLE
-        }
+        self._last = self._before  # at the last look
+        self._is_watched = self._has_ended = False
         if not is_alone:
-            self._holders = _holders_of(call, self._before, Reader(application))
-            self._contents, self._hidden = _contents_of(self._holders)
-        self._authors: set[bool] = set()  # of the changes so far; True stands for the call
-        self._is_watched = False
+            self._own: list[str] = []  # the names of the values that the call has changed
+            self._foreign: set[str] = set()  # and of those that other branches have changed
+            self._follow()
 
     def _read(self) -> Data:
-        call, reader = self._call, Reader(self._application)
+        call, reader = self._call, Reader(self._application.package)
         return reader.read(reader.values_of(call.function, call.args, call.kwargs))
+
+    def _follow(self) -> None:
+        self._holders = _holders_of(self._call, Reader(self._application.package))
+        self._contents = gc.get_referents(*self._holders)
+        self._containers = [one for one in self._holders if is_container(type(one))]
+        self._hidden = _hidden_in(self._containers)
 
     def watched(self, work: Any) -> Any:
         """Return a coroutine of the call, in the form in which to run it."""
@@ -70,51 +76,77 @@ class Watch:
         return _Watched(work, self)
 
     def look(self, *, is_own: bool) -> None:
-        """Note the changes since the last look. This compares references only, so it is cheap."""
+        """Note the changes since the last look. Without any, this compares references only."""
         now, old = gc.get_referents(*self._holders), self._contents
         is_same = len(now) == len(old) and all(map(is_, now, old))
-        if not is_same or any(content_of(one) != was for one, was in self._hidden):
-            self._authors.add(is_own)
-            self._holders = _holders_of(self._call, self._before, Reader(self._application))
-            self._contents, self._hidden = _contents_of(self._holders)
+        if self._has_ended or (is_same and _hidden_in(self._containers) == self._hidden):
+            return
+        try:
+            last, self._last = self._last, self._read()
+            names = self._differences(last, self._last)
+        except UnusableError:
+            names = [_UNREADABLE]
+        if is_own:
+            self._own += (one for one in names if one not in self._own)
+        else:
+            self._foreign.update(names)
+        self._follow()
 
     def changes(self, slot: Slot) -> Sequence[JournalWrite]:
-        """Report a change, unless only other branches were seen to make any."""
-        if self._authors == {False}:
+        """Report a change that the call has made. Later changes are those of other branches."""
+        if self._has_ended:
             return ()
-        call, old, reader = self._call, self._before, Reader(self._application)
-        values = reader.values_of(call.function, call.args, call.kwargs)
+        self._has_ended = True
+        names = self._changed_since(self._last)
+        if not self._is_alone and (self._own or self._foreign):
+            lasting = self._changed_since(self._before) if self._own or names else []
+            own = [*self._own, *(one for one in names if one or one not in self._foreign)]
+            names = [one for one in own if one in self._foreign or one in lasting]
+        return self._report(self._call, slot, described(self._call, names[0])) if names else ()
+
+    def _changed_since(self, old: Data) -> list[str]:
+        call, reader = self._call, Reader(self._application.package)
+        values, images = reader.values_of(call.function, call.args, call.kwargs), old.images
         same = {FUNCTION}
         for name, value in values.items():
-            if name not in self._images:
+            if name not in images:
                 if value is old.values.get(name):
                     same.add(name)
-            elif (image := self._images[name]) is not None and image == _image_of(value):
+            elif type(value) in (list, dict) and images[name] == [image_of(value)]:
                 same.add(name)
         if len(same) > len(values) and same.issuperset(old.values):
-            return ()
+            return []
         try:
-            data = reader.read({name: one for name, one in values.items() if name not in same})
+            new = reader.read({name: one for name, one in values.items() if name not in same})
         except UnusableError:
-            return self._report(call, slot, "its data")
+            return [_UNREADABLE]
+        return [name for name in self._differences(old, new) if name not in same]
+
+    def _differences(self, old: Data, new: Data) -> list[str]:
         before = dict(zip(old.values, old.checksums, strict=True))
-        now = dict(zip(data.values, data.checksums, strict=True))
-        for name in before | now:
-            if name not in same and before.get(name) != now.get(name):
-                return self._report(call, slot, described(call, name))
-        return ()
+        now = dict(zip(new.values, new.checksums, strict=True))
+        return [
+            name
+            for name in before | now | old.images
+            if before.get(name) != now.get(name)
+            or self._is_other_image(old.images.get(name, []), new.images.get(name, []))
+        ]
 
-
-def _image_of(value: object) -> object:
-    """Return a copy of built-in data to compare, which is much cheaper than a digest."""
-    try:
-        return msgpack.packb(value, strict_types=True)
-    except (TypeError, ValueError, OverflowError):
-        return None
+    def _is_other_image(self, old: list[object], new: list[object]) -> bool:
+        """A queue or an event outside the run may change. So may one that is created on first use,
+        as a client is."""
+        if old == new:
+            return False
+        states = (one for one in old if isinstance(one, State))
+        changed = (one.holder for one in states if state_of(one.holder) != one.state)
+        orders = [[one for one in image if not isinstance(one, State)] for image in (old, new)]
+        return orders[0] != orders[1] or not all(map(self._application.is_outside, changed))
 
 
 def described(call: Call, name: str) -> str:
     """Return how messages refer to one of the values of a call."""
+    if name == _UNREADABLE:
+        return "its data"
     if name == OWNER:
         return "its object"
     if name.startswith(ATTRIBUTE):
@@ -124,28 +156,27 @@ def described(call: Call, name: str) -> str:
     return "its function" if name == FUNCTION else f"its argument {parameter_name(call, name)!r}"
 
 
-def _contents_of(holders: list[object]) -> tuple[list[object], list[tuple[object, object]]]:
-    """Return what the holders refer to, and the content of those in which that does not show it."""
-    hidden = [(one, content_of(one)) for one in holders if has_content(type(one))]
-    return gc.get_referents(*holders), hidden
+def _hidden_in(containers: list[object]) -> list[object]:
+    """Return what the references of these objects do not show."""
+    return [(content_of(one), state_of(one)) for one in containers]
 
 
-def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
+def _holders_of(call: Call, reader: Reader) -> list[object]:
     """Return the mutable objects in the data of a call."""
     found: dict[int, object] = {}
-    todo = [*data.values.values(), inner_function(call.function)]
+    todo = [*call.args, *call.kwargs.values(), call.function]
     while todo:
         value = todo.pop()
         kind = type(value)
         if kind in (str, int, float) or id(value) in found or isinstance(value, type):
             continue
-        if isinstance(value, FunctionType | MethodType | BuiltinMethodType | partial):
+        if isinstance(value, FUNCTIONS):
             found[id(value)] = value
-            todo += _given_to(value, reader)
+            todo += _given_to(value, reader, is_callback=value is not call.function)
         elif (
-            isinstance(value, list | dict | set | tuple | deque | CellType)
+            isinstance(value, list | dict | set | tuple | deque | CellType | SimpleNamespace)
             or has_fields(value)
-            or has_content(kind)
+            or is_container(kind)
             or not reader.is_library(kind)
         ):
             found[id(value)] = value
@@ -153,11 +184,12 @@ def _holders_of(call: Call, data: Data, reader: Reader) -> list[object]:
     return list(found.values())
 
 
-def _given_to(function: Any, reader: Reader) -> list[object]:
+def _given_to(function: Any, reader: Reader, *, is_callback: bool) -> list[object]:
     """Return the data of a function, and the cells and the object in which it can be replaced."""
-    values, inner = reader.values_of(function, (), {}, is_callback=True), inner_function(function)
+    values = reader.values_of(function, (), {}, is_callback=is_callback)
+    inner = inner_function(function)
     cells = getattr(inner, "__closure__", None) if values else None
-    return [*values.values(), *(cells or ()), getattr(inner, "__self__", None)]
+    return [*values.values(), *(cells or ()), getattr(inner, "__self__", inner) if values else None]
 
 
 class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):

@@ -13,9 +13,9 @@ import io
 import json
 import re
 import sys
-import sysconfig
+import threading
 import zlib
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from contextlib import suppress
 from enum import Enum
@@ -23,23 +23,29 @@ from fractions import Fraction
 from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv6Address
 from json.encoder import encode_basestring_ascii
+from operator import itemgetter
 from types import (
+    AsyncGeneratorType,
     BuiltinMethodType,
+    CoroutineType,
     FunctionType,
     MappingProxyType,
     MemberDescriptorType,
     MethodType,
+    MethodWrapperType,
     ModuleType,
     SimpleNamespace,
 )
 from typing import Any, Final, NamedTuple
 
+import msgpack
 import pydantic
 
 from agentnode.base.outcome import text_of
 from agentnode.replay.failures import type_name
 from agentnode.replay.marks import SCALARS
-from agentnode.replay.strict.containers import content_of
+from agentnode.replay.strict.application import is_library
+from agentnode.replay.strict.containers import content_of, is_container, state_of
 from coord.client import Fence
 from coord.client.serializer.plain import SECRETS
 
@@ -48,10 +54,14 @@ OWNER: Final = "bound object"
 ATTRIBUTE: Final = "attribute "  # begins the name of an attribute of the application's bound object
 FUNCTION: Final = "#0"  # the name of an effect's function
 
-_OWN_PACKAGES: Final = ("agentnode", "coord")
-_STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 _BY_TEXT: Final = (*SCALARS, complex, range, Fraction, IPv4Address, IPv6Address, pydantic.AnyUrl)
 _CONTAINERS: Final = (list, dict, set, deque)
+_BUILT_IN: Final = (*_CONTAINERS, tuple, frozenset, str, bytes, int, float)
+_ATOMS: Final = frozenset({str, float, bool, type(None)})  # JSON writes these as they are
+_BUILT_IN_METHODS: Final = (BuiltinMethodType, MethodWrapperType)
+_CACHED_FUNCTION: Final = type(lru_cache(len))
+FUNCTIONS: Final = (FunctionType, MethodType, partial, _CACHED_FUNCTION, *_BUILT_IN_METHODS)
+_ITERATOR_MODULES: Final = ("builtins", "itertools", "collections", "_collections", "_csv")
 _ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "__setitem__")
 # A replayed exception has other frames, so a traceback is left out, up to the end of its string.
 _TRACEBACK: Final = "Traceback (most recent call last):"
@@ -61,6 +71,9 @@ _TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?:[^"\\]++|\\.)*+')
 _WHOLE_DIGITS: Final = 10
 _PART_BITS: Final = 24
 _NAMED_PARTS: Final = 12
+_encode: Final = json.JSONEncoder(
+    sort_keys=True, separators=(",", ":"), check_circular=False
+).encode
 
 
 class UnusableError(Exception):
@@ -71,13 +84,24 @@ class OpaqueError(Exception):
     """A reader that must be complete has met a library's object."""
 
 
+class State(NamedTuple):
+    """A queue or an event, and its `state_of` when it was read."""
+
+    holder: object
+    state: object
+
+
 class Data(NamedTuple):
-    """`values` are by number, keyword or variable, and `checksums` has one for each of them."""
+    """`values` are by number, keyword or variable, and `checksums` has one for each of them.
+
+    `images` has an entry for each value that may be mutable, with what a step could change although
+    it identifies nothing: the order of keys, and a `State` for each queue and event. For
+    built-in data, that is a list of its `image_of` alone."""
 
     digest: str
     values: dict[str, Any]
     checksums: list[int]
-    is_mutable: bool
+    images: dict[str, Any]
 
     def changed_since(self, digest: str) -> list[str]:
         """Return the names of the values that differ from those behind another digest. The list
@@ -94,34 +118,50 @@ def within(scope: str, digest: str) -> str:
     return whole[:_WHOLE_DIGITS] + digest[_WHOLE_DIGITS:]
 
 
-@lru_cache(4_096)
-def is_library(module: str, application: str) -> bool:
-    """Return whether a module is part of a library. The package of the handler never is, although
-    it may be installed like one."""
-    package = module.partition(".")[0]
-    if package in _OWN_PACKAGES or package in sys.builtin_module_names:
-        return True
-    file = getattr(sys.modules.get(module), "__file__", None) or ""
-    return package != application and (file.startswith(_STANDARD_LIBRARY) or "-packages" in file)
+class _Packers(threading.local):
+    def __init__(self) -> None:
+        self.pack = msgpack.Packer(strict_types=True).pack
+
+
+_packers: Final = _Packers()
+
+
+def image_of(value: object) -> bytes | None:
+    """Return an exact copy of built-in data to compare, which is much cheaper than a digest. Return
+    None if the value holds anything else, even a tuple or a subclass."""
+    try:
+        image: bytes = _packers.pack(value)
+    except (TypeError, ValueError, OverflowError):
+        return None
+    return image
+
+
+def filled_by(function: object) -> object:
+    """Return the container to which a method such as `log.append` adds, or None for any other
+    function. It is no part of the data, so it must be outside the run."""
+    if isinstance(function, _BUILT_IN_METHODS) and function.__name__ in _ADDING:
+        return function.__self__ if isinstance(function.__self__, _CONTAINERS) else None
+    return None
 
 
 class Reader:
-    """Reads the data of one call. `check_generated` gets each field that a model has filled in by
-    itself. With `is_complete`, a library's object is an error, since the caller serializes it."""
+    """Reads the data of one call. `check_generated` gets each object whose attributes count.
+    With `is_complete`, a library's object is an error, since the caller serializes it."""
 
-    __slots__ = ("_application", "_check_generated", "_has_gap", "_is_complete", "_texts")
+    __slots__ = ("_application", "_check_generated", "_has_gap", "_image", "_is_complete", "_seen")
 
     def __init__(
         self,
         application: str,
-        check_generated: Callable[[Any, str], None] | None = None,
+        check_generated: Callable[[Any], None] | None = None,
         *,
         is_complete: bool = False,
     ) -> None:
         self._application, self._check_generated = application, check_generated
         self._is_complete = is_complete
         self._has_gap = False  # an object was left out
-        self._texts: dict[int, tuple[object, Any]] = {}  # by ID, which the object keeps in use
+        self._image: list[object] = []  # see `Data.images`
+        self._seen: dict[int, tuple[object, Any]] = {}  # by ID, which the object keeps in use
 
     def values_of(
         self,
@@ -142,22 +182,34 @@ class Reader:
             if "<" in function.__code__.co_qualname and not _is_global(function):
                 found.update(self._captured(function))
         elif type(function) is MethodType:
-            found.update(self._bound(function.__self__))
-        elif type(function) is BuiltinMethodType:
-            # The list behind `ctx.once(log.append, ...)` is outside the run.
-            is_output = isinstance(function.__self__, _CONTAINERS) and function.__name__ in _ADDING
-            if not ((is_output and not is_callback) or isinstance(function.__self__, ModuleType)):
+            found.update(self._bound(function.__self__, function.__func__))
+        elif isinstance(function, _BUILT_IN_METHODS):
+            is_output = not is_callback and filled_by(function) is not None
+            if not (is_output or isinstance(function.__self__, ModuleType)):
                 found[OWNER] = function.__self__
+        elif type(function) is _CACHED_FUNCTION:
+            found.update(self.values_of(function.__wrapped__, (), {}))
         elif function is not None and not self.is_library(type(function)):
-            found.update(self._bound(function))
+            found.update(self._bound(function, type(function).__call__))
+        elif is_container(type(function)):
+            found[OWNER] = function
         return found
 
-    def _bound(self, owner: Any) -> dict[str, Any]:
+    def _bound(self, owner: Any, method: object) -> dict[str, Any]:
         kind: type = type(owner)
-        if _is_value(kind) or self.is_library(kind):
+        if self.is_library(kind):
             return {OWNER: owner}
-        attributes = sorted(self._attributes(owner).items())
-        return {OWNER: type(owner).__name__} | {ATTRIBUTE + name: one for name, one in attributes}
+        if _is_value(kind):
+            found = {OWNER: owner}
+        else:
+            found, attributes = {OWNER: kind.__name__}, self._attributes(owner)
+            for name in sorted(attributes):
+                found[ATTRIBUTE + name] = attributes[name]
+        if (
+            "<" in kind.__qualname__ and type(method) is FunctionType
+        ):  # a function defines the class
+            found.update(self._captured(method))
+        return found
 
     def _captured(self, function: FunctionType) -> dict[str, Any]:
         if is_library(str(function.__globals__.get("__name__")), self._application):
@@ -174,7 +226,7 @@ class Reader:
 
     def read(self, values: dict[str, Any]) -> Data:
         """Return the digest of some values. Raises UnusableError."""
-        texts, kept, is_mutable = [], {}, False
+        texts, kept, images = [], {}, {}
         for name, value in values.items():
             kind = type(value)
             if kind is str:
@@ -186,7 +238,9 @@ class Reader:
             elif value is None:
                 text = "null"
             else:
-                text, is_mutable = self._text(value), True
+                start = len(self._image)
+                text = self._text(value)
+                images[name] = self._image[start:]
             if _TRACEBACK in text and "agentnode" in text:
                 text = _TRACEBACKS.sub("", text)
             if text != "null" or name[0] == "#":
@@ -197,63 +251,93 @@ class Reader:
         for checksum in checksums[_NAMED_PARTS - 1 :: -1]:
             parts = parts << bits | checksum & (1 << bits) - 1
         whole = hashlib.blake2b(b"\0".join(texts), digest_size=_WHOLE_DIGITS // 2).hexdigest()
-        return Data(f"{whole}{parts:06x}", kept, checksums, is_mutable)
+        return Data(f"{whole}{parts:06x}", kept, checksums, images)
 
     def is_library(self, kind: type) -> bool:
         return is_library(str(kind.__module__), self._application)
 
     def _text(self, value: Any) -> str:
-        if type(value) is str:
+        kind = type(value)
+        if kind is str:
             return encode_basestring_ascii(value)
-        encoder = json.JSONEncoder(sort_keys=True, default=self._stand_in, separators=(",", ":"))
         try:
-            try:
-                return encoder.encode(value)
-            except (TypeError, ValueError):  # keys that JSON lacks or cannot sort, or a cycle
-                return encoder.encode(self._as_pairs(value, ()))
+            if (kind is list or kind is dict) and (image := image_of(value)) is not None:
+                try:
+                    text = _encode(value)
+                except TypeError:  # it has bytes, or keys that cannot be sorted
+                    text = _encode(Reader(self._application)._plain(value))
+                self._image.append(image)
+                return text
+            plain = self._plain(value)
+            return "null" if plain is None else _encode(plain)
         except RecursionError:
             raise UnusableError("objects that are nested too deeply: pass less of them") from None
 
-    def _as_pairs(self, value: Any, path: tuple[int, ...]) -> Any:
-        if id(value) in path:
-            return "cycle"
-        path = (*path, id(value))
-        if isinstance(value, dict):
-            pairs = [(self._text(key), self._as_pairs(one, path)) for key, one in value.items()]
-            return {"pairs": sorted(pairs, key=lambda pair: pair[0])}
-        if isinstance(value, list | tuple):
-            return [self._as_pairs(one, path) for one in value]
-        return hex(value) if type(value) is int else value
-
-    def _stand_in(self, value: Any) -> Any:
-        """Return JSON data for any other value, or None if the value is left out."""
-        if isinstance(value, _BY_TEXT):
-            return [str(value), value.value] if isinstance(value, Enum) else [str(value)]
-        if isinstance(value, bytes | bytearray | memoryview):
-            return [hashlib.sha256(value).hexdigest()]
-        if isinstance(value, SECRETS) or (type(value) is Fence and value.task_id):
+    def _plain(self, value: Any) -> Any:
+        """Return JSON data for a value, or None if the value is left out."""
+        kind = type(value)
+        if kind in _ATOMS:
+            return value
+        if kind is int:
+            return value if value.bit_length() <= 64 else hex(value)
+        if (known := self._seen.get(id(value))) is not None:
+            found = known[1]
+        elif isinstance(value, SECRETS) or (kind is Fence and value.task_id):
             return None
-        if id(value) not in self._texts:
-            self._texts[id(value)] = value, "cycle"
-            self._texts[id(value)] = value, self._described(value)
-        found = self._texts[id(value)][1]
+        else:
+            self._seen[id(value)] = value, "cycle"
+            self._seen[id(value)] = value, (found := self._of_object(value))
         self._has_gap |= found is None
         return found
 
+    def _of_object(self, value: Any) -> Any:
+        kind: type = type(value)
+        if isinstance(value, list | tuple | deque):
+            found: Any = list(map(self._plain, value))
+        elif isinstance(value, dict | MappingProxyType):
+            found = self._of_mapping(value)
+        elif isinstance(value, set | frozenset):
+            found = sorted(map(self._text, value))
+        elif isinstance(value, str | int | float):
+            found = value
+        elif isinstance(value, bytes | bytearray | memoryview):
+            found = [hashlib.sha256(value).hexdigest()]
+        elif (content := content_of(value)) is not None:
+            found = [kind.__name__, self._plain(content)]
+        else:
+            return self._described(value)
+        if self.is_library(kind) or isinstance(value, Enum) or not _attributes_of(value):
+            return found
+        return [found, self._of_attributes(value)]
+
+    def _of_mapping(self, mapping: Mapping[Any, Any]) -> Any:
+        """The order of keys identifies only an OrderedDict, because that of a dict may stem from a
+        set, and differ from one process to the next."""
+        items, kinds = list(mapping.items()), set(map(type, mapping))
+        is_ordered = isinstance(mapping, OrderedDict)
+        is_json = kinds <= {str} and not is_ordered
+        if not is_json:
+            items = [(self._text(key), one) for key, one in items]
+        self._image.append([key for key, _ in items])
+        if not is_ordered:
+            items.sort(key=itemgetter(0))
+        pairs = [(key, self._plain(one)) for key, one in items]
+        return dict(pairs) if is_json else {"pairs": pairs}
+
     def _described(self, value: Any) -> Any:
-        if isinstance(value, set | frozenset):
-            return sorted(map(self._text, value))
-        if isinstance(value, deque | KeysView | ValuesView | ItemsView):
-            return list(value)
-        if isinstance(value, MappingProxyType):
-            return dict(value)
+        if isinstance(value, _BY_TEXT):
+            return (
+                [str(value), self._plain(value.value)] if isinstance(value, Enum) else [str(value)]
+            )
+        if isinstance(value, KeysView | ValuesView | ItemsView):
+            return list(map(self._plain, value))
         if isinstance(value, BaseException):  # a replayed one has these two exactly
             return [type_name(value), text_of(value)]
         if isinstance(value, re.Pattern):
-            return [value.pattern]
+            return self._plain([value.pattern, value.flags])
         if isinstance(value, type | ModuleType):
             return [value.__name__]
-        if isinstance(value, FunctionType | MethodType | BuiltinMethodType | partial):
+        if isinstance(value, FUNCTIONS):
             return self._of_function(value)
         if not self.is_library(type(value)) or type(value) is SimpleNamespace:
             return self._of_attributes(value)
@@ -268,37 +352,43 @@ class Reader:
             self._is_complete = is_complete
 
     def _attributes(self, value: Any) -> dict[str, Any]:
-        if isinstance(value, pydantic.BaseModel) and self._check_generated is not None:
-            for name in type(value).model_fields.keys() - value.model_fields_set:
-                self._check_generated(value, name)
+        if self._check_generated is not None:
+            self._check_generated(value)
         return _attributes_of(value)
 
     def _of_attributes(self, value: Any) -> Any:
         # None stands for a client too, so one that is created on first use changes nothing.
-        texts = ((name, self._text(one)) for name, one in self._attributes(value).items())
-        listed = sorted(f"{name}={text}" for name, text in texts if text != "null")
+        attributes = self._attributes(value)
+        texts = ((name, self._text(attributes[name])) for name in sorted(attributes))
+        listed = [f"{name}={text}" for name, text in texts if text != "null"]
         return {type(value).__name__: hashlib.sha256("\0".join(listed).encode()).hexdigest()}
 
     def _of_library_object(self, value: Any) -> Any:
         """A library's record, such as a chat message, is data unless it holds a client."""
         kind = type(value)
-        if (content := content_of(value)) is not None:
-            return [kind.__name__, content]
-        if isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
-            had_gap, self._has_gap = self._has_gap, False
+        if (state := state_of(value)) is not None:
+            self._image.append(State(value, state))
+        elif isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
+            had_gap, self._has_gap, start = self._has_gap, False, len(self._image)
             found = self._of_attributes(value)
             if not self._has_gap:
                 self._has_gap = had_gap
                 return found
-        elif isinstance(value, Iterator) and not isinstance(value, io.IOBase):
-            if kind.__module__ in ("builtins", "itertools"):
+            del self._image[start:]
+        elif kind is CoroutineType:
+            raise UnusableError(
+                "a coroutine, whose arguments it cannot see: await it inside the step"
+            )
+        elif isinstance(value, Iterator | AsyncGeneratorType) and not isinstance(value, io.IOBase):
+            if kind.__module__ in _ITERATOR_MODULES:
                 raise UnusableError("an iterator, which reading would use up: pass a list")
         elif hasattr(kind, "__array__"):
             with suppress(TypeError, RuntimeError):  # it is not in main memory, for example
                 array = value.__array__()
-                return [array.shape, array.tolist() if array.dtype.hasobject else array.tobytes()]
+                items = array.tolist() if array.dtype.hasobject else array.tobytes()
+                return self._plain([array.shape, items])
         elif hasattr(kind, "SerializeToString"):
-            return [value.SerializeToString(deterministic=True)]
+            return self._plain([value.SerializeToString(deterministic=True)])
         elif callable(value) and isinstance(name := getattr(value, "__name__", None), str):
             return [name]
         if self._is_complete:
@@ -319,7 +409,7 @@ def _is_global(function: FunctionType) -> bool:
 @lru_cache(1_024)
 def _is_value(kind: type) -> bool:
     """Return whether an object counts as a whole, and not by its attributes."""
-    return issubclass(kind, (type, *_BY_TEXT, *_CONTAINERS))
+    return issubclass(kind, (type, *_BY_TEXT, *_BUILT_IN)) or is_container(kind)
 
 
 def _attributes_of(value: Any) -> dict[str, Any]:

@@ -44,6 +44,7 @@ class Visit(Call):
     task: asyncio.Task[Any] | None
     scope: str  # the mark of the enclosing step
     began_after: Slot | None  # see `FailureRules.describe_cancellation`
+    unstable: str | None = None  # see `Sharing.unstable_value`; None if nothing may be shared
     has_value: bool = False
     judge: Judge | None = None
     turn: Turn | None = None  # while it waits at the gate, or for its cancellation

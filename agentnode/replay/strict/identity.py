@@ -25,7 +25,17 @@ from agentnode.replay.marks import Hints, digest, scope_in
 from agentnode.replay.outcomes import return_type
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Address, Slot, shortened
-from agentnode.replay.strict.data import FUNCTION, Data, OpaqueError, Reader, UnusableError, within
+from agentnode.replay.strict import factories
+from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.data import (
+    FUNCTION,
+    Data,
+    OpaqueError,
+    Reader,
+    UnusableError,
+    filled_by,
+    within,
+)
 from agentnode.replay.strict.records import SLEEP
 
 _ADAPTERS: Final = "coord.integrations."
@@ -37,13 +47,12 @@ class Identities:
     """Identifies the calls of one run. `reject` ends the task with a message."""
 
     def __init__(
-        self, application: str, history: History, reject: Callable[[str], NoReturn]
+        self, application: Application, history: History, reject: Callable[[str], NoReturn]
     ) -> None:
         self.application = application
-        self.resumable: set[str] = (
-            set()
-        )  # steps whose framework stores the values that it generates
+        self.resumable = set[str]()  # steps whose framework stores the values that it generates
         self._history, self._reject = history, reject
+        factories.prepare(application)
 
     def step(
         self,
@@ -95,7 +104,14 @@ class Identities:
     def _data(
         self, call: Call, more: Mapping[str, Any] = _NO_KEYWORDS, *, is_complete: bool = False
     ) -> Data:
-        reader = Reader(self.application, self._check_generated, is_complete=is_complete)
+        filled = filled_by(inner_function(call.function))
+        if filled is not None and not self.application.is_outside(filled):
+            self._reject(
+                f"{call} adds to a {type(filled).__name__} that belongs to the run. A replay does"
+                " not run it, so the addition would be lost. Add to it in the handler, without a"
+                " step. If it outlives the run, reach it from a module-level function"
+            )
+        reader = Reader(self.application.package, self._check_generated, is_complete=is_complete)
         try:
             values = reader.values_of(call.function, call.args, call.kwargs)
             return reader.read({**more, **values} if more else values)
@@ -104,12 +120,15 @@ class Identities:
         except UnusableError as error:
             self._reject(f"the data of {call} includes {error}")
 
-    def _check_generated(self, model: Any, name: str) -> None:
+    def _check_generated(self, model: Any) -> None:
+        for name, factory in factories.generated_fields(model, self.application.package):
+            if (step := current_step()) is None or step.slot.scope not in self.resumable:
+                self._check_field(model, name, factory)
+
+    def _check_field(self, model: Any, name: str, factory: factories.Factory) -> None:
         """The values that were generated for a payload, a signal or a message are recorded."""
-        if (step := current_step()) is not None and step.slot.scope in self.resumable:
-            return
-        factory, value = type(model).model_fields[name].default_factory, getattr(model, name, None)
-        if factory is None or isinstance(value, list | dict | set):  # the handler may fill these
+        value = getattr(model, name, None)
+        if isinstance(value, list | dict | set):  # the handler may fill these
             return
         try:
             if factory() == value or isinstance(value, pydantic.BaseModel):  # it has its own fields

@@ -18,7 +18,8 @@ from coord.client.tasks.recovery.rewinding import note_from
 _ROLL_BACK: Final = "Roll back the code or the setting, or guard the change with ctx.patched"
 _IF_UNCHANGED: Final = (
     "If nothing has changed, the handler reads something outside a step that varies, such as the"
-    " time, a random number or the order of a set, or it passes data that another branch changes"
+    " time, a random number, a field's default_factory or the order of a set, or it passes data"
+    " that another branch changes"
 )
 _IF_RETRY: Final = (
     "This attempt repeats a call that had failed. If another branch has used that failure, or data"

@@ -13,10 +13,11 @@ from typing import Any, Final, NoReturn
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
-from agentnode.replay.functions import inner_function
+from agentnode.replay.functions import inner_function, is_of_application
 from agentnode.replay.marks import Hints, Marks, hints_text, scope_mark
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
+from agentnode.replay.strict.data import OWNER
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.judge import Standing
 from agentnode.replay.strict.nodes import CurrentNode
@@ -138,6 +139,11 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             scope=scope,
             began_after=self._last_observed.get(scope),
         )
+        if (data := call.data) is not None and (data.images or OWNER in data.values):
+            if branches.is_sequential:
+                self._sharing.clear()
+            elif is_of_application(call):
+                visit.unstable = self._sharing.unstable_value(call, caller)
         if self.gate.past.records:
             self._match(visit)
         if call.kind is Kind.STEP and not call.named and (inside or self._answers):
@@ -183,7 +189,8 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         return self._visits[slot]
 
     def must_admit(self, visit: Visit) -> bool:
-        if self.change or (visit.call.kind is Kind.EFFECT and self._objection_to(visit)):
+        is_effect = visit.call.kind is Kind.EFFECT
+        if self.change or visit.unstable or (is_effect and self._objection_to(visit)):
             return True
         if visit.judge is None:
             return False
@@ -204,6 +211,8 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             self.note_change(reason)
         if self.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
             await self.park(visit.origin)
+        if visit.unstable and visit.record is None:
+            self._reject_unstable(visit)
 
     async def _hold(self, visit: Visit) -> None:
         """A call keeps its place through the cancellations that it has absorbed before. The handler
@@ -253,6 +262,8 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 self._answers.leave(slot.scope)
 
     def _close(self, visit: Visit) -> None:
+        if visit.unstable is not None:
+            self._sharing.call_ended(self._visits.values())
         self._visits.pop(visit.slot, None)
         if not (visit.has_value or visit.origin.scope is None or self.is_recording):
             self._cut_short.add(visit.origin.scope.slot)

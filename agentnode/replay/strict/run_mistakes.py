@@ -16,7 +16,8 @@ from agentnode.replay.history import Aside
 from agentnode.replay.outcomes import exact_round_trip, lost_fields
 from agentnode.replay.scope import Given
 from agentnode.replay.slots import Slot
-from agentnode.replay.strict.changes import Watch
+from agentnode.replay.strict.changes import Watch, described
+from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.run_state import RunState
 
 _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
@@ -60,7 +61,7 @@ class MistakeRules(RunState):
     def given_to(self, call: Call, slot: Slot) -> Given | None:
         data = call.data
         is_plain = type(function := call.function) is FunctionType and not function.__closure__
-        if data is None or (is_plain and not data.is_mutable) or not is_of_application(call):
+        if data is None or (is_plain and not data.images) or not is_of_application(call):
             return None
         is_alone = self.branches.is_sequential and self._visits[slot].judge is None
         return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
@@ -80,6 +81,16 @@ class MistakeRules(RunState):
         with contextlib.suppress(ReplayError):
             self.reject(text, self._site_of(call))
         return [Aside.CHANGES.item(slot, json.dumps([text, self.source]).encode())]
+
+    def _reject_unstable(self, visit: Visit) -> NoReturn:
+        what = described(visit.call, visit.unstable or "")
+        self.reject(
+            f"{visit.call} depends on {what}, which other branches change while its own waits for"
+            " a semaphore, a lock, a thread or asyncio.sleep. A retry could start it at another"
+            " moment, with other data. Give each step only the values that it needs, and collect"
+            " the results in an object that no step gets, or from gather",
+            visit.origin.site,
+        )
 
     def recorded_changes(
         self, call: Call, slot: Slot, entry: JournalEntry

@@ -18,6 +18,7 @@ from agentnode.replay.history import History
 from agentnode.replay.run import Run
 from agentnode.replay.slots import Slot
 from agentnode.replay.strict.answers import Answers
+from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.effects import EffectKeys
 from agentnode.replay.strict.gate import Gate, Visit
@@ -29,25 +30,27 @@ from agentnode.replay.strict.records import (
     Past,
 )
 from agentnode.replay.strict.revoking import Revocations
+from agentnode.replay.strict.sharing import Sharing
 
 STRICT_LEVEL: Final = 11
 
 
 class RunState(Run):
-    """`application` is the package of the handler, whose classes are not those of a library."""
+    """`handler` is the function that the run executes."""
 
     is_strict = True
     branches: NumberedBranches
 
     def __init__(
-        self, held: HeldTask, services: ContextServices, source: str = "", application: str = ""
+        self, held: HeldTask, services: ContextServices, source: str = "", handler: object = None
     ) -> None:
         branches = NumberedBranches(held.claim.task_id)
         super().__init__(held, services, branches, History(is_exact=True), source)
         self.change: Change | None = None
-        self._identities = Identities(application, self.history, self.reject)
+        self._identities = Identities(Application(handler), self.history, self.reject)
         self._counts = Counts(self.history)
         self._answers = Answers()
+        self._sharing = Sharing(branches)
         self._visits: dict[Slot, Visit] = {}
         self._last_observed: dict[str, Slot] = {}  # by scope
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
@@ -98,4 +101,5 @@ class RunState(Run):
     def _free(self) -> None:
         super()._free()
         self._answers.clear()
+        self._sharing.clear()
         self._repeating.clear()

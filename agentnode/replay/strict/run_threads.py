@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from agentnode.replay.scope import current_step
 from agentnode.replay.strict import thread_waits
-from agentnode.replay.strict.data import is_library
+from agentnode.replay.strict.application import is_library
 from agentnode.replay.strict.run_state import RunState
 from agentnode.replay.strict.thread_locks import held_locks
 
@@ -64,7 +64,8 @@ class ThreadRules(RunState):
                 self.reject(_LOCK.format(name=name), site_of(frame))
 
     def _is_own(self, frame: FrameType) -> bool:
-        return not is_library(str(frame.f_globals.get("__name__")), self._identities.application)
+        package = self._identities.application.package
+        return not is_library(str(frame.f_globals.get("__name__")), package)
 
 
 def site_of(frame: FrameType) -> str:

@@ -3,11 +3,15 @@
 import asyncio
 import contextlib
 import functools
+import hashlib
 import io
 import operator
+import queue
 import random
 import time
 import uuid
+from collections import OrderedDict, deque
+from dataclasses import dataclass, field
 from decimal import Decimal
 
 import pydantic
@@ -28,6 +32,21 @@ class Writer:
 class Order(pydantic.BaseModel):
     id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
     region: str = pydantic.Field(default_factory=lambda: "eu")
+
+
+@dataclass
+class Note:
+    id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    region: str = field(default_factory=lambda: "eu")
+
+
+class Cart(list):
+    total = 0
+
+
+class Report(io.StringIO):
+    def sign(self):
+        self.write("signed")
 
 
 def append(items):
@@ -129,6 +148,56 @@ async def in_executor(ctx):
     await asyncio.gather(ctx.step(load, [1]), ctx.step(slowly, "a", 1))
 
 
+def with_consumer(make, put, take):
+    """The consumer leaves the container as empty as it was."""
+
+    async def produce(box):
+        getattr(box, put)("token")
+        await asyncio.sleep(2)
+
+    async def stream(ctx):
+        async def consume():
+            await asyncio.sleep(1)
+            getattr(box, take)()
+
+        box = make()
+        await asyncio.gather(ctx.step(produce, box), consume())
+
+    return stream
+
+
+def reorder(holder):
+    pages = holder[0] if isinstance(holder, tuple) else holder
+    pages["a"] = pages.pop("a")
+
+
+async def in_local_class(ctx):
+    class Counter:
+        def add(self):
+            seen.append(1)
+
+    seen = []
+    await ctx.step(Counter().add)
+
+
+async def in_cached_closure(ctx):
+    @functools.cache
+    def add():
+        seen.append(1)
+
+    seen = []
+    await ctx.step(add)
+
+
+async def with_coroutine(ctx):
+    with contextlib.closing(slowly("a", 1)) as work:
+        await ctx.step(asyncio.wait_for, work, 5)
+
+
+async def tokens():
+    yield "a"
+
+
 async def attempt(ctx):
     return ctx.attempt
 
@@ -155,6 +224,27 @@ MISTAKES = [
     (through_callback, "changed its argument 'on_usage'"),
     (lambda ctx: ctx.step(operator.call, [].append, 1), "changed its argument"),
     (in_executor, "changed its argument 'rows'"),
+    (lambda ctx: ctx.step([].append, 1), "adds to a list that belongs to the run"),
+    (lambda ctx: ctx.once(functools.partial({}.update, a=1), key="k"), "adds to a dict"),
+    (lambda ctx: ctx.step([0].__setitem__, 0, 1), "adds to a list"),
+    (lambda ctx: ctx.step([0].__delitem__, 0), "changed its object"),
+    (lambda ctx: ctx.step(asyncio.Queue().put, 1), "changed its object"),
+    (lambda ctx: ctx.step(queue.SimpleQueue().put, 1), "changed its object"),
+    (lambda ctx: ctx.step(asyncio.Event.set, asyncio.Event()), "changed its argument 'self'"),
+    (with_consumer(asyncio.Queue, "put_nowait", "get_nowait"), "changed its argument 'box'"),
+    (with_consumer(queue.Queue, "put", "get"), "changed its argument 'box'"),
+    (with_consumer(deque, "append", "popleft"), "changed its argument 'box'"),
+    (lambda ctx: ctx.step(reorder, OrderedDict(a=1, b=2)), "changed its argument 'holder'"),
+    (lambda ctx: ctx.step(reorder, {"a": 1, "b": 2}), "changed its argument 'holder'"),
+    (lambda ctx: ctx.step(reorder, ({"a": 1, "b": 2},)), "changed its argument 'holder'"),
+    (lambda ctx: ctx.step(setattr, Cart(), "total", 5), "changed its argument"),
+    (lambda ctx: ctx.step(Report().sign), "changed its object"),
+    (lambda ctx: ctx.step(hashlib.sha256().update, b"a"), "changed its object"),
+    (in_local_class, "changed the captured variable 'seen'"),
+    (in_cached_closure, "changed the captured variable 'seen'"),
+    (with_coroutine, "a coroutine"),
+    (lambda ctx: ctx.step(anext, tokens()), "an iterator"),
+    (lambda ctx: ctx.step(act, "a", [Note()]), "Note.id, whose default_factory"),
     (checkpoint_first, "ctx.restart"),
     (checkpoint_last, "ctx.restart"),
     (key_for_two_effects, "already belongs to an effect"),
@@ -231,6 +321,89 @@ async def test_what_a_replay_can_repeat_is_no_mistake(app):
     await app.deploy(allowed)
     await app.signal()
     assert await app.result() == [1, 0]
+
+
+async def test_a_step_may_fill_what_outlives_the_run(app):
+    log, jobs = [], queue.Queue()
+
+    async def notify(ctx):
+        await ctx.step(log.append, "a")
+        await ctx.step(jobs.put, "b")
+        await ctx.step(bool, asyncio.Queue())
+        await ctx.sleep(60_000)
+
+    await app.deploy(notify, seconds=120)
+    await app.result()
+    assert (log, jobs.qsize()) == (["a"], 1)
+
+
+async def test_a_dataclass_may_have_a_recorded_value_in_a_generated_field(app):
+    def new_note() -> Note:
+        return Note()
+
+    def new_id() -> str:
+        return Note().id
+
+    async def post(ctx):
+        notes = [Note("fixed"), Note((await ctx.uuid()).hex), await ctx.step(new_note)]
+        await ctx.step(len, [*notes, Note(await ctx.step(new_id))])
+        await ctx.sleep(60_000)
+
+    await app.deploy(post, seconds=120)
+    await app.result()
+
+
+class Crawl:
+    def __init__(self):
+        self.pages, self.count = {}, 0
+
+    async def fetch(self, page):
+        return await slowly(f"page {page}", 3 + page / 10)
+
+
+@pytest.mark.parametrize("filled", ["pages", "count"])
+@pytest.mark.parametrize("limit", ["semaphore", "sleep", "none"])
+async def test_siblings_may_not_fill_the_data_of_a_branch_that_waits(app, limit, filled):
+    async def crawl_all(ctx):
+        crawl, permits = Crawl(), asyncio.Semaphore(2 if limit == "semaphore" else 9)
+
+        async def one(page):
+            await asyncio.sleep(2 * page * (limit == "sleep"))
+            async with permits:
+                await ctx.step(crawl.fetch, page)
+                if filled == "pages":
+                    crawl.pages[page] = True
+                else:
+                    crawl.count += 1
+                await ctx.step(crawl.fetch, page + 10)
+
+        await asyncio.gather(*map(one, range(3)))
+        await ctx.sleep(60_000)
+
+    await app.deploy(crawl_all, seconds=120)
+    if limit == "none":
+        await app.result()
+    else:
+        assert f"depends on the attribute '{filled}' of its object" in await app.error()
+
+
+async def test_a_bounded_fan_out_may_share_data_that_stays_the_same_meanwhile(app):
+    async def crawl_twice(ctx):
+        crawl, permits = Crawl(), asyncio.Semaphore(2)
+
+        async def one(page):
+            async with permits:
+                return await ctx.step(crawl.fetch, page)
+
+        background = asyncio.create_task(ctx.step(slowly, "background", 30))
+        for pages in range(4), range(4, 8):
+            crawl.pages |= zip(pages, await asyncio.gather(*map(one, pages)), strict=True)
+        await background
+        return len(crawl.pages)
+
+    world.outages["page 5"] = 1
+    await app.deploy(crawl_twice, seconds=300)
+    assert await app.result() == 8
 
 
 async def test_the_generated_fields_of_a_payload_are_recorded(cluster):

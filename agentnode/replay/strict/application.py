@@ -1,0 +1,79 @@
+"""Tells the application from its libraries, and what outlives a run from what its handler made."""
+
+from __future__ import annotations
+
+import gc
+import sys
+import sysconfig
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache, partial
+from types import CellType, FunctionType, MethodType, ModuleType, SimpleNamespace
+from typing import Any, Final
+
+_OWN_PACKAGES: Final = ("agentnode", "coord")
+_STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
+# Lists are missing, because a run may have appended its own objects to a global one.
+_FOLLOWED: Final = (dict, tuple, CellType, MethodType, SimpleNamespace, partial)
+_LEAVES: Final = frozenset({str, int, float, bool, bytes, type(None)})
+_found_outside: Final[deque[object]] = deque(maxlen=64)
+
+
+@lru_cache(4_096)
+def is_library(module: str, application: str) -> bool:
+    """Return whether a module is part of a library. The package of the handler never is, although
+    it may be installed like one."""
+    package = module.partition(".")[0]
+    if package in _OWN_PACKAGES or package in sys.builtin_module_names:
+        return True
+    file = getattr(sys.modules.get(module), "__file__", None) or ""
+    return package != application and (file.startswith(_STANDARD_LIBRARY) or "-packages" in file)
+
+
+class Application:
+    """The code of one handler. `package` is the handler's top-level package."""
+
+    def __init__(self, handler: object) -> None:
+        self.handler = handler
+        self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
+
+    def is_outside(self, wanted: object) -> bool:
+        """Return whether an object is outside the run: a global variable, or a variable that the
+        handler captures, leads to it through dictionaries and the application's own objects."""
+        if any(one is wanted for one in tuple(_found_outside)):
+            return True
+        todo, seen = deque([self.handler, *self._namespaces()]), dict[int, object]()
+        while todo:
+            if (one := todo.popleft()) is wanted:
+                _found_outside.append(wanted)
+                return True
+            if type(one) not in _LEAVES and id(one) not in seen:
+                seen[id(one)] = one
+                todo += self._parts_of(one)
+        return False
+
+    def variables(self) -> Iterator[Any]:
+        """Yield the values of the global variables, and of those that the handler captures."""
+        for namespace in self._namespaces():
+            yield from list(namespace.values())
+        for cell in getattr(self.handler, "__closure__", None) or ():
+            with suppress(ValueError):  # it is not assigned yet
+                yield cell.cell_contents
+
+    def _namespaces(self) -> Iterator[dict[str, object]]:
+        yield getattr(self.handler, "__globals__", {})
+        for name, module in list(sys.modules.items()):
+            is_own = type(module) is ModuleType and not is_library(name, self.package)
+            if is_own and "__file__" in vars(module):
+                yield vars(module)
+
+    def _parts_of(self, value: object) -> Iterable[object]:
+        kind = type(value)
+        if type(value) is FunctionType:
+            is_own = not is_library(str(value.__globals__.get("__name__")), self.package)
+            names = value.__globals__ if is_own else None
+            return value.__closure__, value.__defaults__, value.__kwdefaults__, names
+        owner = value if issubclass(kind, type) else kind
+        is_own = not is_library(str(getattr(owner, "__module__", "builtins")), self.package)
+        return gc.get_referents(value) if is_own or issubclass(kind, _FOLLOWED) else ()
