@@ -67,7 +67,7 @@ def data_digest(ctx: BaseContext, value: object) -> str:
     """Return a digest of what a strict run counts as the data of a value."""
     assert isinstance(ctx._run, StrictRun)
     try:
-        return Reader(ctx._run._identities.application.package).read({"value": value}).digest
+        return Reader(ctx._run._identities.application).read({"value": value}).digest
     except UnusableError as error:
         return str(error)
 

@@ -53,14 +53,13 @@ class Answers:
 
     def __init__(self) -> None:
         self.unanswered: dict[Slot, Failure] = {}
+        self.has_failures = False
         self._all: dict[Slot, Failure] = {}
         self._unreplaced: dict[Hashable, list[Failure]] = defaultdict(list)
 
-    def __bool__(self) -> bool:
-        return bool(self._all)
-
     def add(self, failure: Failure, identity: Hashable) -> Failure:
         """Note a failure, and return it or the one that is already known for its call."""
+        self.has_failures = True
         if failure.slot not in self._all:
             self._all[failure.slot] = self.unanswered[failure.slot] = failure
             self._unreplaced[identity].append(failure)

@@ -32,11 +32,18 @@ def is_library(module: str, application: str) -> bool:
 
 
 class Application:
-    """The code of one handler. `package` is the handler's top-level package."""
+    """The code of one handler, as one run sees it. `package` is the handler's top-level package."""
 
-    def __init__(self, handler: object) -> None:
+    def __init__(self, handler: object = None) -> None:
         self.handler = handler
         self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
+        self._classes: dict[type, bool] = {}
+
+    def is_defined_by_run(self, kind: type) -> bool:
+        """Return whether the run has defined a class, whose methods may capture its variables."""
+        if kind not in self._classes:
+            self._classes[kind] = "<" in kind.__qualname__ and not self.is_outside(kind)
+        return self._classes[kind]
 
     def is_outside(self, wanted: object) -> bool:
         """Return whether an object is outside the run: a global variable, or a variable that the

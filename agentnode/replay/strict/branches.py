@@ -18,7 +18,7 @@ from agentnode.replay.blocking import is_joining, is_sleeping, suspended_frames
 from agentnode.replay.branches import THREAD, Branch, Branches
 from agentnode.replay.marks import digest
 from agentnode.replay.scope import current_step
-from agentnode.replay.strict.tasks import Batch, NumberedTask, as_completed_in
+from agentnode.replay.strict.tasks import Batch, as_completed_in, numbered_task
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
@@ -53,7 +53,7 @@ class NumberedBranches(Branches):
     def adopted(self, work: Any) -> Any:
         if (step := current_step()) is not None:
             return work if step.given is None else step.given.watched(work)
-        if (frame := as_completed_in(sys._getframe())) is None:
+        if (frame := as_completed_in(sys._getframe(2))) is None:
             return work
         if self._batch is None or self._batch.frame is not frame:
             self._batch = Batch(frame)
@@ -62,7 +62,7 @@ class NumberedBranches(Branches):
     def new_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
         if current_step() is not None:
             return super().new_task(work, **options)
-        return NumberedTask(work, self._salt + self._started, **options)
+        return numbered_task(work, self._salt + self._started, options)
 
     def _hint_of(self, parent: Branch, frame: FrameType) -> str:
         if current_step() is not None:

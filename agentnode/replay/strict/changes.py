@@ -20,6 +20,7 @@ from agentnode.replay.functions import inner_function, parameter_name
 from agentnode.replay.identities import has_fields
 from agentnode.replay.slots import Slot
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.callees import image_of_owner
 from agentnode.replay.strict.containers import content_of, is_container, state_of
 from agentnode.replay.strict.data import (
     ATTRIBUTE,
@@ -57,11 +58,11 @@ class Watch:
             self._follow()
 
     def _read(self) -> Data:
-        call, reader = self._call, Reader(self._application.package)
+        call, reader = self._call, Reader(self._application)
         return reader.read(reader.values_of(call.function, call.args, call.kwargs))
 
     def _follow(self) -> None:
-        self._holders = _holders_of(self._call, Reader(self._application.package))
+        self._holders = _holders_of(self._call, Reader(self._application))
         self._contents = gc.get_referents(*self._holders)
         self._containers = [one for one in self._holders if is_container(type(one))]
         self._hidden = _hidden_in(self._containers)
@@ -97,6 +98,8 @@ class Watch:
         if self._has_ended:
             return ()
         self._has_ended = True
+        if (image := self._before.owner) and image == image_of_owner(self._call.function):
+            return ()
         names = self._changed_since(self._last)
         if not self._is_alone and (self._own or self._foreign):
             lasting = self._changed_since(self._before) if self._own or names else []
@@ -105,7 +108,7 @@ class Watch:
         return self._report(self._call, slot, described(self._call, names[0])) if names else ()
 
     def _changed_since(self, old: Data) -> list[str]:
-        call, reader = self._call, Reader(self._application.package)
+        call, reader = self._call, Reader(self._application)
         values, images = reader.values_of(call.function, call.args, call.kwargs), old.images
         same = {FUNCTION}
         for name, value in values.items():
@@ -123,8 +126,8 @@ class Watch:
         return [name for name in self._differences(old, new) if name not in same]
 
     def _differences(self, old: Data, new: Data) -> list[str]:
-        before = dict(zip(old.values, old.checksums, strict=True))
-        now = dict(zip(new.values, new.checksums, strict=True))
+        before = dict(zip(old.values, old.texts, strict=True))
+        now = dict(zip(new.values, new.texts, strict=True))
         return [
             name
             for name in before | now | old.images

@@ -44,7 +44,7 @@ import pydantic
 from agentnode.base.outcome import text_of
 from agentnode.replay.failures import type_name
 from agentnode.replay.marks import SCALARS
-from agentnode.replay.strict.application import is_library
+from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
 from coord.client import Fence
 from coord.client.serializer.plain import SECRETS
@@ -65,12 +65,15 @@ _ITERATOR_MODULES: Final = ("builtins", "itertools", "collections", "_collection
 _ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "__setitem__")
 # A replayed exception has other frames, so a traceback is left out, up to the end of its string.
 _TRACEBACK: Final = "Traceback (most recent call last):"
+TRACEBACK_BYTES: Final = _TRACEBACK.encode()
 _TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?:[^"\\]++|\\.)*+')
 # A digest has 16 hexadecimal digits, as clients and sealed journals expect. The last six hold a few
 # bits for each value, so that a message can name the one that differs.
 _WHOLE_DIGITS: Final = 10
 _PART_BITS: Final = 24
 _NAMED_PARTS: Final = 12
+_MIN_INT: Final = -(2**63)  # of MessagePack
+_MAX_INT: Final = 2**64 - 1
 _encode: Final = json.JSONEncoder(
     sort_keys=True, separators=(",", ":"), check_circular=False
 ).encode
@@ -92,7 +95,7 @@ class State(NamedTuple):
 
 
 class Data(NamedTuple):
-    """`values` are by number, keyword or variable, and `checksums` has one for each of them.
+    """`values` are by number, keyword or variable, and `texts` has an encoding of each of them.
 
     `images` has an entry for each value that may be mutable, with what a step could change although
     it identifies nothing: the order of keys, and a `State` for each queue and event. For
@@ -100,8 +103,9 @@ class Data(NamedTuple):
 
     digest: str
     values: dict[str, Any]
-    checksums: list[int]
+    texts: list[bytes]
     images: dict[str, Any]
+    owner: bytes | None  # if only the bound object is mutable: see `callees.image_of_owner`
 
     def changed_since(self, digest: str) -> list[str]:
         """Return the names of the values that differ from those behind another digest. The list
@@ -110,6 +114,20 @@ class Data(NamedTuple):
         bits = _PART_BITS // max(1, len(names))
         changed = int(self.digest[_WHOLE_DIGITS:], 16) ^ int(digest[_WHOLE_DIGITS:], 16)
         return [one for at, one in enumerate(names) if changed >> at * bits & (1 << bits) - 1]
+
+
+def data_of(
+    values: dict[str, Any], texts: list[bytes], images: dict[str, Any], owner: bytes | None = None
+) -> Data:
+    """Return the data that has these fields."""
+    named = texts[_NAMED_PARTS - 1 :: -1]
+    parts, bits = 0, _PART_BITS // (len(named) or 1)
+    mask = (1 << bits) - 1
+    for checksum in map(zlib.crc32, named):
+        parts = parts << bits | checksum & mask
+    whole = hashlib.sha256(b"".join(texts)).digest()[: _WHOLE_DIGITS // 2]
+    digest = (whole + parts.to_bytes(_PART_BITS // 8)).hex()
+    return tuple.__new__(Data, (digest, values, texts, images, owner))
 
 
 def within(scope: str, digest: str) -> str:
@@ -121,16 +139,17 @@ def within(scope: str, digest: str) -> str:
 class _Packers(threading.local):
     def __init__(self) -> None:
         self.pack = msgpack.Packer(strict_types=True).pack
+        self.pair = msgpack.Packer(unicode_errors="surrogatepass").pack  # for a name and its value
 
 
-_packers: Final = _Packers()
+packers: Final = _Packers()
 
 
 def image_of(value: object) -> bytes | None:
     """Return an exact copy of built-in data to compare, which is much cheaper than a digest. Return
     None if the value holds anything else, even a tuple or a subclass."""
     try:
-        image: bytes = _packers.pack(value)
+        image: bytes = packers.pack(value)
     except (TypeError, ValueError, OverflowError):
         return None
     return image
@@ -152,7 +171,7 @@ class Reader:
 
     def __init__(
         self,
-        application: str,
+        application: Application,
         check_generated: Callable[[Any], None] | None = None,
         *,
         is_complete: bool = False,
@@ -205,14 +224,12 @@ class Reader:
             found, attributes = {OWNER: kind.__name__}, self._attributes(owner)
             for name in sorted(attributes):
                 found[ATTRIBUTE + name] = attributes[name]
-        if (
-            "<" in kind.__qualname__ and type(method) is FunctionType
-        ):  # a function defines the class
+        if type(method) is FunctionType and self._application.is_defined_by_run(kind):
             found.update(self._captured(method))
         return found
 
     def _captured(self, function: FunctionType) -> dict[str, Any]:
-        if is_library(str(function.__globals__.get("__name__")), self._application):
+        if is_library(str(function.__globals__.get("__name__")), self._application.package):
             wrapped = getattr(function, "__wrapped__", None)  # a decorator's state is its own
             return {} if wrapped is None else self.values_of(wrapped, (), {})
         code = function.__code__
@@ -226,35 +243,37 @@ class Reader:
 
     def read(self, values: dict[str, Any]) -> Data:
         """Return the digest of some values. Raises UnusableError."""
-        texts, kept, images = [], {}, {}
+        texts, kept, images, pair = [], {}, {}, packers.pair
         for name, value in values.items():
-            kind = type(value)
+            kind, shown = type(value), value
             if kind is str:
-                text = encode_basestring_ascii(value)
+                if _TRACEBACK in value and "agentnode" in value:
+                    shown = [_TRACEBACKS.sub("", encode_basestring_ascii(value))]
             elif kind is int:
-                text = hex(value)
-            elif kind is float or kind is bool:
-                text = repr(value)
-            elif value is None:
-                text = "null"
-            else:
+                if not _MIN_INT <= value <= _MAX_INT:
+                    shown = [hex(value)]
+            elif kind not in _ATOMS:
                 start = len(self._image)
                 text = self._text(value)
                 images[name] = self._image[start:]
-            if _TRACEBACK in text and "agentnode" in text:
-                text = _TRACEBACKS.sub("", text)
-            if text != "null" or name[0] == "#":
-                texts.append(f"{name}={text}".encode())
+                if _TRACEBACK in text and "agentnode" in text:
+                    text = _TRACEBACKS.sub("", text)
+                # A string of another class, such as an enum's member, equals the plain one.
+                shown = None if text == "null" else json.loads(text) if text[0] == '"' else [text]
+            if shown is not None or name[0] == "#":
+                texts.append(pair((name, shown)))
                 kept[name] = value
-        checksums = list(map(zlib.crc32, texts))
-        parts, bits = 0, _PART_BITS // (min(len(texts), _NAMED_PARTS) or 1)
-        for checksum in checksums[_NAMED_PARTS - 1 :: -1]:
-            parts = parts << bits | checksum & (1 << bits) - 1
-        whole = hashlib.blake2b(b"\0".join(texts), digest_size=_WHOLE_DIGITS // 2).hexdigest()
-        return Data(f"{whole}{parts:06x}", kept, checksums, images)
+        return data_of(kept, texts, images)
+
+    def has_only_dict(self, kind: Any) -> bool:
+        """Return whether the `__dict__` of an object has all the data of its methods' calls."""
+        if self.is_library(kind) or _is_value(kind) or issubclass(kind, pydantic.BaseModel):
+            return False
+        is_plain = kind.__getattribute__ is object.__getattribute__ and "<" not in kind.__qualname__
+        return is_plain and bool(kind.__dictoffset__) and not _slots_of(kind)
 
     def is_library(self, kind: type) -> bool:
-        return is_library(str(kind.__module__), self._application)
+        return is_library(str(kind.__module__), self._application.package)
 
     def _text(self, value: Any) -> str:
         kind = type(value)

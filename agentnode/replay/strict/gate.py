@@ -9,7 +9,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from agentnode.base.held import HeldTask
@@ -33,7 +33,7 @@ _THREAD_PAUSE_S: Final = 0.005  # threads need real time, even if the clock is v
 _PATIENCE_S: Final = {Activity.BUSY: 10.0, Activity.ACQUIRING: 10.0, Activity.SLEEPING: 60.0}
 
 
-@dataclass(slots=True, eq=False, kw_only=True)
+@dataclass(slots=True, eq=False)
 class Visit(Call):
     """One call, from its start until the handler has its outcome."""
 
@@ -45,6 +45,8 @@ class Visit(Call):
     scope: str  # the mark of the enclosing step
     began_after: Slot | None  # see `FailureRules.describe_cancellation`
     unstable: str | None = None  # see `Sharing.unstable_value`; None if nothing may be shared
+    id: str = field(default="", kw_only=True)  # the fields of `Call` are set only for a judge
+    name: str = field(default="", kw_only=True)
     has_value: bool = False
     judge: Judge | None = None
     turn: Turn | None = None  # while it waits at the gate, or for its cancellation

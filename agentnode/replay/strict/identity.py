@@ -10,7 +10,7 @@ import asyncio
 import json
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from types import FunctionType
+from types import FunctionType, MethodType
 from typing import Any, Final, NoReturn
 
 import pydantic
@@ -27,6 +27,7 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Address, Slot, shortened
 from agentnode.replay.strict import factories
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.callees import Callee
 from agentnode.replay.strict.data import (
     FUNCTION,
     Data,
@@ -41,6 +42,11 @@ from agentnode.replay.strict.records import SLEEP
 _ADAPTERS: Final = "coord.integrations."
 _MAX_NAME_CHARS: Final = 100  # a board's call adds its key, and the whole is never shortened
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
+_STEP: Final = Kind.STEP
+# The default fields of a call, with which the shortcut for common steps builds one.
+_DEFAULTS: Final = tuple(Call(_STEP, "", False))
+_BEFORE_DATA: Final = _DEFAULTS[Call._fields.index("kwargs") + 1 : Call._fields.index("data")]
+_AFTER_DATA: Final = _DEFAULTS[Call._fields.index("data") + 1 :]
 
 
 class Identities:
@@ -52,6 +58,7 @@ class Identities:
         self.application = application
         self.resumable = set[str]()  # steps whose framework stores the values that it generates
         self._history, self._reject = history, reject
+        self._callees: dict[object, Callee] = {}
         factories.prepare(application)
 
     def step(
@@ -64,6 +71,30 @@ class Identities:
     ) -> Call:
         """Return the call of a step or command. Raises PermanentError if a command's arguments
         can only be identified by their serialized form."""
+        target = function.__func__ if type(function) is MethodType else function
+        callee = self._callees.get(target) if type(target) is FunctionType else None
+        if callee is not None and key is None and not kwargs:
+            try:
+                data = callee.data_of(function, args)
+            except UnusableError:
+                data = None  # the next reader reports it
+            if data is not None:
+                identity = _identity(callee.name, data, inside)
+                fields = _STEP, identity, False, callee.returns, function, args, kwargs
+                return tuple.__new__(Call, (*fields, *_BEFORE_DATA, data, *_AFTER_DATA))
+        call = self._read_step(function, args, kwargs, key, inside)
+        if callee is None and key is None and _is_named_globally(target):
+            self._callees[target] = Callee(name_of(function), call.returns, self._reader)
+        return call
+
+    def _read_step(
+        self,
+        function: Callable[..., Any] | None,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+        inside: str,
+    ) -> Call:
         if function is None:
             function = missing_function
         elif not callable(function):
@@ -95,10 +126,10 @@ class Identities:
                 call = call._replace(function=function, args=args, returns=returns, in_thread=True)
             return call._replace(data=self._data(call, {FUNCTION: name_of(call.function)}))
         if call.duration_ms is not None:
-            data = Reader("").read({"duration_ms": call.duration_ms})
+            data = self._reader().read({"duration_ms": call.duration_ms})
             return _named_after(call, call.identity if call.named else SLEEP, data)
         if call.named and is_decision(call.args):
-            return _named_after(call, call.identity, Reader("").read({"signals": call.args}))
+            return _named_after(call, call.identity, self._reader().read({"signals": call.args}))
         return call
 
     def _data(
@@ -111,7 +142,7 @@ class Identities:
                 " not run it, so the addition would be lost. Add to it in the handler, without a"
                 " step. If it outlives the run, reach it from a module-level function"
             )
-        reader = Reader(self.application.package, self._check_generated, is_complete=is_complete)
+        reader = self._reader(is_complete=is_complete)
         try:
             values = reader.values_of(call.function, call.args, call.kwargs)
             return reader.read({**more, **values} if more else values)
@@ -119,6 +150,13 @@ class Identities:
             raise PermanentError(f"a {error} is not plain data") from None
         except UnusableError as error:
             self._reject(f"the data of {call} includes {error}")
+
+    def _reader(self, *, is_complete: bool = False) -> Reader:
+        return Reader(self.application, self._check_generated, is_complete=is_complete)
+
+    def free(self) -> None:
+        """Free what the run's calls have referred to."""
+        self._callees.clear()
 
     def _check_generated(self, model: Any) -> None:
         for name, factory in factories.generated_fields(model, self.application.package):
@@ -141,6 +179,13 @@ class Identities:
                 f"{type(model).__name__}.{name}, whose default_factory would give a replay another"
                 " value. Set the field from ctx.uuid() or ctx.now(), or create the object in a step"
             )
+
+
+def _is_named_globally(function: object) -> bool:
+    """Return whether a function is defined at the top of a module or of such a class."""
+    if type(function) is not FunctionType or function is asyncio.to_thread:
+        return False
+    return "<" not in function.__code__.co_qualname + function.__qualname__
 
 
 def _named_after(call: Call, name: str, data: Data) -> Call:
@@ -178,6 +223,13 @@ class Counts:
     def slot_of(self, call: Call, hints: Hints) -> Slot:
         """Return the slot of the next such call. Equal calls are interchangeable, but a branch gets
         its own back if it can, since `ctx.now()` and `ctx.uuid()` take no key."""
+        if not (self._recorded or call.named):  # the first execution has nothing to look up
+            who: Hashable = call.kind, (identity := shortened(call.identity))
+            count = self._next.get(who, 1)
+            self._next[who] = count + 1
+            slot = self._history.slot(Address(call.kind, False, identity, (count,), hints))
+            slot.taken = True
+            return slot
         identity = shortened(call.identity)
         who = _who(call.kind, call.named, identity, hints)
         recorded, own = self._recorded.get(who), self._of_branch.get((who, hints.branch))

@@ -37,6 +37,7 @@ from agentnode.replay.strict.run_threads import ThreadRules, site_of
 from coord.client.journal_types import STRICT_HINT
 
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")
+_STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
 
@@ -44,19 +45,14 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
     """Identifies each call, matches it with its record, and admits it."""
 
     def _origin(self, scope: Scope | None, function: object) -> Origin:
-        frame = sys._getframe(2)
-        while frame.f_back is not None and _is_sdk(frame.f_globals.get("__name__")):
+        frame = sys._getframe(3)  # the frames before it are the SDK's
+        while _is_sdk(frame.f_globals.get("__name__")) and frame.f_back is not None:
             frame = frame.f_back
-        handling, thread = sys.exception(), self.branches.calling() if self.in_threads else None
+        thread = self.branches.calling() if self.in_threads else None
         if scope is None and self.branches.has_other_threads:
             self.check_threads(frame)
-        return Origin(
-            site=site_of(frame),
-            scope=scope,
-            inside="" if scope is None else scope.slot.scope,
-            handling=handling,
-            thread=thread,
-        )
+        inside = "" if scope is None else scope.slot.scope
+        return Origin(site_of(frame), scope, inside, handling=sys.exception(), thread=thread)
 
     def step_of(
         self,
@@ -85,7 +81,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         raise self.suspension()
 
     def identify(self, call: Call) -> Call:
-        if call.kind is Kind.STEP:
+        if call.kind is _STEP:
             step = current_step() if self.gate.unbound else None
             return call if step is None else self._nodes.identify(call, step.slot.scope)
         call = self._identities.other(call)
@@ -111,34 +107,24 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         if self._varies:
             self.reject(self._varies, origin.site)
         self._has_calls = True
-        branches = self.branches
-        caller, inside = origin.thread or branches.calling(), origin.inside
-        scope = "" if call.kind is Kind.WAIT else scope_mark(inside)
+        branches, kind, inside = self.branches, call.kind, origin.inside
+        task = None if self.in_threads else asyncio.current_task()
+        caller = origin.thread or (branches.root if branches.is_sequential else branches.of(task))
+        scope = scope_mark(inside) if inside and kind is not _WAIT else ""
         is_answer = bool(self._answers.unanswered) and (
             not (call.named and is_follow_up(call.identity))
             and self._answers.answer(
-                "" if call.kind is Kind.WAIT else inside, caller, branches.events, origin.handling
+                "" if kind is _WAIT else inside, caller, branches.events, origin.handling
             )
         )
         role = LATE if self._has_result else ANSWER if is_answer else ""
-        state = call.data.digest if call.kind is Kind.EFFECT else call.node
+        state = call.data.digest if kind is _EFFECT else call.node
         hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
         if call.node and (reason := self._nodes.objection(call, slot)) and not self.is_kept(reason):
             self._halt(Change(reason))
             raise self.suspension()
-        visit = Visit(
-            id="",  # only a judge needs these
-            name="",
-            branch=caller.hint,
-            call=call,
-            slot=slot,
-            origin=origin,
-            caller=caller,
-            task=None if self.in_threads else asyncio.current_task(),
-            scope=scope,
-            began_after=self._last_observed.get(scope),
-        )
+        visit = Visit(call, slot, origin, caller, task, scope, self._last_observed.get(scope))
         if (data := call.data) is not None and (data.images or OWNER in data.values):
             if branches.is_sequential:
                 self._sharing.clear()
@@ -146,7 +132,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 visit.unstable = self._sharing.unstable_value(call, caller)
         if self.gate.past.records:
             self._match(visit)
-        if call.kind is Kind.STEP and not call.named and (inside or self._answers):
+        if (inside or self._answers.has_failures) and kind is _STEP and not call.named:
             visit.slot.alias = self._alias_of(visit)
         self._visits[visit.slot] = visit
         return visit.slot
@@ -155,7 +141,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         call, slot, past = visit.call, visit.slot, self.gate.past
         name, data = name_and_data(slot.address)
         visit.id, visit.name = id_of(slot.address, slot.address.counts[-1]), f"{call.kind} {name}"
-        visit.function = visit.caller.function
+        visit.branch, visit.function = visit.caller.hint, visit.caller.function
         visit.data = data if call.data is not None and call.data.values else ""
         if slot in past.repeats:
             self._repeating.setdefault(visit.caller, past.repeats[slot])
@@ -189,7 +175,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         return self._visits[slot]
 
     def must_admit(self, visit: Visit) -> bool:
-        is_effect = visit.call.kind is Kind.EFFECT
+        is_effect = visit.call.kind is _EFFECT
         if self.change or visit.unstable or (is_effect and self._objection_to(visit)):
             return True
         if visit.judge is None:
@@ -236,7 +222,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         if outer is not None and not outer.slot.address.named and outer.slot not in enclosing:
             enclosing[outer.slot] = 0
             items.append(self.gate.remark(Remark.ENCLOSES, outer.slot.address.key()))
-        entry = self._effect_keys.other_entry(call) if call.kind is Kind.EFFECT else None
+        entry = self._effect_keys.other_entry(call) if call.kind is _EFFECT else None
         if entry is not None and entry.state is JournalState.EFFECT_NOT_DONE and not slot.failure:
             marks = [call.identity, hints_text(slot.address.hints)]
             items.append(self.gate.remark(Remark.BEGUN, marks))
@@ -253,7 +239,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         (visit := self._visits[slot]).has_value = True
         if is_threaded and visit.is_replayed:
             time.sleep(_REACTION_S)
-        if call.kind is Kind.EFFECT:
+        if call.kind is _EFFECT:
             self._effect_keys.ended(call, None)
             if slot.key != call.identity and (found := self.history.outcome(slot)):
                 self.history.outcomes[Kind.EFFECT, call.identity] = found  # an operator has kept it

@@ -138,7 +138,7 @@ class FailureRules(RunState):
 
     async def _after_failure(self, outcome: Outcome) -> Outcome:
         await self._outlast_steps()
-        if not self._answers or self._escaped is None:
+        if not self._answers.has_failures or self._escaped is None:
             return outcome
         if self.held.cancel_reason is not None:  # as after a crash, every failure replays
             return outcome

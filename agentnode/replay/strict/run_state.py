@@ -102,4 +102,5 @@ class RunState(Run):
         super()._free()
         self._answers.clear()
         self._sharing.clear()
+        self._identities.free()
         self._repeating.clear()

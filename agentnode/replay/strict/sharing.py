@@ -6,6 +6,7 @@ only outcomes wake a branch. But a branch that waits for a semaphore, a lock, a 
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
@@ -40,13 +41,14 @@ class Sharing:
         """Note the data of a call. Return the name of a value that has changed since another branch
         passed it, if the caller has waited meanwhile."""
         data, function, found = call.data, inner_function(call.function), ""
-        for (name, value), checksum in zip(data.values.items(), data.checksums, strict=True):
+        for (name, value), text in zip(data.values.items(), data.texts, strict=True):
             if name.startswith(ATTRIBUTE):
                 holder = getattr(function, "__self__", function)
             elif name in data.images:
                 holder = value
             else:
                 continue
+            checksum = zlib.crc32(text)
             use, key = _Use(holder, checksum, caller, self._branches.events), (id(holder), name)
             last, other = self._uses.pop(key, (use, None))
             other = other if last.checksum == checksum else last

@@ -10,36 +10,46 @@ import asyncio
 import inspect
 from collections.abc import Sequence
 from contextlib import suppress
+from operator import attrgetter
 from types import FrameType
 from typing import Any, Final
 
+from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.data import Reader, UnusableError
 
 _FACTORY_DEPTH: Final = 8  # the frames between a task factory and `as_completed`
 _AS_COMPLETED: Final = asyncio.as_completed.__code__
+_GATHER: Final = asyncio.gather.__code__
 _MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
 
 
 class NumberedTask(asyncio.Task[Any]):
-    """A task whose hash is a given number."""
+    """A task whose hash is a given number. The property saves calling a Python function for it."""
 
-    def __init__(self, work: Any, number: int, **options: Any) -> None:
-        self._number = number
-        super().__init__(work, **options)
+    __slots__ = ("_get_number",)
+    __hash__ = property(attrgetter("_get_number"))
 
-    def __hash__(self) -> int:
-        return self._number
+
+def numbered_task(work: Any, number: int, options: dict[str, Any]) -> NumberedTask:
+    """Create a task. asyncio hashes it during `__init__`."""
+    task = NumberedTask.__new__(NumberedTask)
+    task._get_number = number.__index__  # type: ignore[attr-defined]
+    task.__init__(work, **options)  # type: ignore[misc]
+    return task
 
 
 def as_completed_in(frame: FrameType | None) -> FrameType | None:
     """Return the frame of the `as_completed` that is creating a task, if it is."""
-    between = []
-    while frame is not None and frame.f_code is not _AS_COMPLETED:
-        between.append(frame)
-        frame = frame.f_back if len(between) < _FACTORY_DEPTH else None
-    # A generator that it consumes may create tasks of its own.
-    modules = (str(one.f_globals.get("__name__")) for one in between)
-    return frame if frame and all(one.startswith(_MACHINERY) for one in modules) else None
+    for _ in range(_FACTORY_DEPTH):
+        if frame is None or (code := frame.f_code) is _GATHER:
+            return None
+        if code is _AS_COMPLETED:
+            return frame
+        # A generator that it consumes may create tasks of its own.
+        if not str(frame.f_globals.get("__name__")).startswith(_MACHINERY):
+            return None
+        frame = frame.f_back
+    return None
 
 
 class Batch:
@@ -71,5 +81,5 @@ class Batch:
                 name: values[name] for name in values if name not in work.cr_code.co_freevars
             }
             with suppress(UnusableError):
-                return 0, work.__qualname__ + Reader("").read(arguments).digest
+                return 0, work.__qualname__ + Reader(Application()).read(arguments).digest
         return self._positions.get(id(work), 0), ""

@@ -4,11 +4,14 @@ import operator
 import re
 import string
 from collections import OrderedDict
+from http import HTTPMethod
 from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
 import pytest
 
+from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.callees import Callee
 from agentnode.replay.strict.data import Reader
 
 
@@ -19,6 +22,14 @@ class Pay(NamedTuple):
         return self.cents
 
 
+class Assistant:
+    def __init__(self):
+        self.model, self.tools, self.client = "large", ["search"], None
+
+    def answer(self):
+        return self.model
+
+
 def tagged(base, tag):
     value = _TAGGED[base]()
     value.tag = tag
@@ -26,7 +37,7 @@ def tagged(base, tag):
 
 
 def digest_of(value):
-    return Reader("tests").read({"#1": value}).digest
+    return Reader(Application(digest_of)).read({"#1": value}).digest
 
 
 _TAGGED = {base: type("Tagged", (base,), {}) for base in (list, dict, set, tuple, str, int)}
@@ -46,6 +57,7 @@ EQUAL = [
     ({"a": 1, "b": [2]}, {"b": [2], "a": 1}),
     ({"a": 1, "b": [2]}, {"b": (2,), "a": 1}),
     ([None], [object()]),
+    ("GET", HTTPMethod.GET),
 ]
 
 
@@ -57,6 +69,16 @@ def test_a_difference_that_a_step_can_see_changes_the_digest(one, other):
 @pytest.mark.parametrize(("one", "other"), EQUAL)
 def test_the_order_of_keys_and_clients_do_not(one, other):
     assert digest_of(one) == digest_of(other)
+
+
+@pytest.mark.parametrize("args", [(), ("é\ud800", -1, 2**64 - 1, 0.5, True, None), (*range(16),)])
+def test_the_shortcut_gives_the_same_digest_as_a_reader(args):
+    assistant, callee = Assistant(), Callee("answer", None, lambda: Reader(Application(digest_of)))
+    for function in digest_of, assistant.answer, assistant.answer:
+        assistant.tools.append("refund")
+        reader = Reader(Application(digest_of))
+        expected = reader.read(reader.values_of(function, args, {}))
+        assert callee.data_of(function, args).digest == expected.digest
 
 
 def test_a_cycle_can_be_read():

@@ -28,6 +28,9 @@ class Writer:
     def research(self):
         self.notes.append("tides")
 
+    def collect(self, count):
+        self.notes += ["tides"] * count
+
 
 class Order(pydantic.BaseModel):
     id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
@@ -66,6 +69,12 @@ async def append_later(items, how):
 
 async def on_self(ctx):
     await ctx.step(Writer().research)
+
+
+async def on_self_in_a_later_call(ctx):
+    writer = Writer()
+    for count in 0, 0, 1:
+        await ctx.step(writer.collect, count)
 
 
 async def on_argument(ctx):
@@ -204,6 +213,7 @@ async def attempt(ctx):
 
 MISTAKES = [
     (on_self, "changed the attribute 'notes' of its object"),
+    (on_self_in_a_later_call, "changed the attribute 'notes' of its object"),
     (on_argument, "changed its argument 'items'"),
     (on_variable, "changed the captured variable 'total'"),
     (in_effect, "effect 'k' changed its argument 'items'"),
@@ -324,17 +334,22 @@ async def test_what_a_replay_can_repeat_is_no_mistake(app):
 
 
 async def test_a_step_may_fill_what_outlives_the_run(app):
+    class Mailer:
+        def send(self):
+            log.append("c")
+
     log, jobs = [], queue.Queue()
 
     async def notify(ctx):
         await ctx.step(log.append, "a")
         await ctx.step(jobs.put, "b")
+        await ctx.step(Mailer().send)
         await ctx.step(bool, asyncio.Queue())
         await ctx.sleep(60_000)
 
     await app.deploy(notify, seconds=120)
     await app.result()
-    assert (log, jobs.qsize()) == (["a"], 1)
+    assert (log, jobs.qsize()) == (["a", "c"], 1)
 
 
 async def test_a_dataclass_may_have_a_recorded_value_in_a_generated_field(app):
