@@ -111,6 +111,7 @@ new level. The level never goes down.
               a purge releases child workflows in the order of their nodes
     level 11  budgets can be monthly, and hard ones admit each model request;
               every reader of a result that was deleted with its queue fails;
+              a running task can report a failure to its circuit breakers;
               a task that precedes its declaration gets options from arguments that are on disk;
               locks that belong to runs
 

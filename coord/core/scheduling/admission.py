@@ -287,6 +287,18 @@ def end_use(
         limits.settle(limit, now, user, charge, ending.result)
 
 
+def count_failure(
+    ctx: Context, tables: SchedulingTables, at: Name, key: KeyName | None, user: int
+) -> None:
+    """Count a failure for the breaker of a limit that `user` continues to hold."""
+    if key is not None:
+        keys.settle(ctx, tables, key, 0, user, 0, Result.FAILURE)
+    elif _keeps_account(tables, at):
+        ctx.announce(SchedulingEvent.LIMIT_FREED, at)  # the time of the next probe may have changed
+        now = Moment(ctx.now_ms, ctx.wall_ms)
+        limits.settle(tables.limits.edit(at), now, user, 0, Result.FAILURE)
+
+
 def spend(
     ctx: Context, tables: SchedulingTables, at: Name, key: KeyName | None, amount: int, drawn: int
 ) -> None:

@@ -68,8 +68,10 @@ from coord.core.tasks.commands.shared import (
 from coord.core.tasks.errors import beyond_limit, task_not_found
 from coord.core.tasks.events import Change
 from coord.core.tasks.lifecycle.inheriting import note_slot_taken
-from coord.core.tasks.records import LimitUse, Task, serial_of
+from coord.core.tasks.records import Lease, LimitUse, Task, serial_of
 from coord.core.tasks.tables import TaskTables
+
+_FAILURES_LEVEL: Final = 11
 
 
 @dataclass(slots=True)
@@ -206,7 +208,10 @@ def opens_in_ms(
 @dataclass(slots=True)
 class ReturnLimit:
     """Release what `TakeLimit` took. `result` is a `Result` for the limit's breaker. `charge` is
-    the real cost to a budget, if it differs from the estimate."""
+    the real cost to a budget, if it differs from the estimate.
+
+    Without a `name`, this releases nothing, and counts a failure that the task is going to retry:
+    for the uses with this number or, with 0, for the limits that the task was submitted with."""
 
     task_id: str
     fencing_token: int
@@ -217,9 +222,10 @@ class ReturnLimit:
 
 
 def _validate_return(command: ReturnLimit, level: int) -> Rejected | None:
+    is_report = level >= _FAILURES_LEVEL and not command.name and command.result == Result.FAILURE
     return (
         validate_lease(command.task_id, command.fencing_token)
-        or validate_name("name", command.name)
+        or (None if is_report else validate_name("name", command.name))
         or check_range("outcome", command.result, 0, int(Result.FAILURE))
         or check_range("charge", command.charge or 0, 0, MAX_AMOUNT)
     )
@@ -231,6 +237,8 @@ def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected 
     if isinstance(held, ItemOutcome):
         return held.rejected or Done(held.revision)
     task, lease = held
+    if not command.name:
+        return _count_failure(ctx, tables, task, lease, command.use)
     use = None if lease.uses is None else lease.uses.pop((command.name, command.use), None)
     if use is None:
         return Done(ctx.revision)
@@ -250,6 +258,20 @@ def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected 
         amounts = {command.name: ending.charge_for(command.name, use.cost)}
         book(ctx, tables, task, task.token, other_charges(kind, amounts, ctx.wall_ms))
         tables.events.note(Change.CHARGED, task, use.cost, command.name)
+    return Done(ctx.revision)
+
+
+def _count_failure(ctx: Context, tables: TaskTables, task: Task, lease: Lease, number: int) -> Done:
+    uses = sorted((lease.uses or {}).items())
+    users = [(name, use.since) for (name, one), use in uses if one == number]
+    if not number and task.needs is not None and task.needs.demands is not None:
+        users += [(name, task.serial) for name, _ in task.needs.demands.limits]
+    scheduling = tables.scheduling
+    for name, user in users:
+        limit = scheduling.limits.get(at := ctx.name(name))
+        if limit is not None and limit.breaker is not None:
+            task.mod_revision = ctx.next_revision()
+            admission.count_failure(ctx, scheduling, at, key_for(scheduling, at, task), user)
     return Done(ctx.revision)
 
 
