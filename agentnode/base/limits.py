@@ -6,12 +6,13 @@ whatever becomes of this process."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final
 
 from agentnode.base.held import HeldTask
+from agentnode.base.outage import outage_delay_ms
 from agentnode.base.ports import CoordError, LimitsApi, is_worth_repeating
 from agentnode.errors import Overloaded, ServiceFault, TaskCancelledError
 from coord.common import clock
@@ -20,6 +21,7 @@ from coord.common import clock
 # cancellation.
 _WAIT_MS: Final = 5_000
 _AGAIN_S: Final = 0.2
+_FAILURES_LEVEL: Final = 11
 
 
 class Use:
@@ -30,7 +32,7 @@ class Use:
         self.charged = self.called_step = self.ran_step = False
         self.requests = self.rejections = 0  # of model requests
         self.counts_models = name == "tokens"  # or a rejected request has named it
-        self._limits, self.cost, self._number = limits, cost, held.new_use()
+        self._limits, self.cost, self.number = limits, cost, held.new_use()
         self._succeeded: bool | None = None
 
     async def take(self) -> None:
@@ -40,7 +42,7 @@ class Use:
         while not held.cancelled.is_set():
             try:
                 if await self._limits.take(
-                    held.claim, name, self.cost, use=self._number, wait_ms=_WAIT_MS
+                    held.claim, name, self.cost, use=self.number, wait_ms=_WAIT_MS
                 ):
                     return
             except CoordError as error:
@@ -71,9 +73,10 @@ class Use:
         try:
             yield
             self._succeeded = True
-        except ServiceFault as fault:
-            self._succeeded = False
-            self.charged |= isinstance(fault, Overloaded)  # a rejected call costs nothing
+        except Exception as error:
+            if isinstance(error, ServiceFault) or outage_delay_ms(error) is not None:
+                self._succeeded = False
+            self.charged |= isinstance(error, Overloaded)  # a rejected call costs nothing
             raise
         finally:
             _enclosing.set(outer)
@@ -92,7 +95,7 @@ class Use:
                 await self._limits.give_back(
                     held.claim,
                     self.name,
-                    use=self._number,
+                    use=self.number,
                     succeeded=self._succeeded,
                     charge=charge,
                 )
@@ -109,6 +112,20 @@ _enclosing: ContextVar[tuple[Use, ...]] = ContextVar("limits", default=())  # in
 def enclosing_blocks(held: HeldTask) -> dict[str, Use]:
     """Return the innermost block of each limit around the running code."""
     return {use.name: use for use in reversed(_enclosing.get()) if use.held is held}
+
+
+def enclosing_uses(held: HeldTask) -> list[int]:
+    """Return the numbers of the blocks around the running code."""
+    return [use.number for use in _enclosing.get() if use.held is held]
+
+
+async def report_failure(limits: LimitsApi, held: HeldTask, uses: Sequence[int]) -> None:
+    """Count a failure that is going to be retried, for the breakers of the task's limits and of
+    these blocks. A report that gets lost is not repeated."""
+    if held.claim.feature_level >= _FAILURES_LEVEL:
+        with suppress(CoordError):
+            for use in (0, *uses):
+                await limits.give_back(held.claim, "", use=use, succeeded=False, charge=None)
 
 
 def note_charge(held: HeldTask, name: str) -> None:

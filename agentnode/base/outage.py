@@ -43,12 +43,13 @@ def outage_delay_ms(error: BaseException | None, depth: int = 0) -> int | None:
 
 
 def outage_pause_ms(elapsed_ms: float, delay_ms: int) -> float | None:
-    """Return the pause before the next try, or None if that would come too late. It equals the
-    outage's duration so far, so it doubles."""
-    if elapsed_ms + delay_ms >= PATIENCE_MS:
+    """Return the pause before the next try, or None to give up. The pause equals the outage's
+    duration so far, so it doubles."""
+    if (left_ms := PATIENCE_MS - elapsed_ms) <= 0:
         return None
     first_ms, longest_ms = _PAUSE_MS
-    return max(first_ms, min(elapsed_ms, longest_ms), delay_ms) * (1 + random.random() * _JITTER)
+    pause_ms = max(first_ms, min(elapsed_ms, longest_ms), min(delay_ms, left_ms))
+    return pause_ms + random.random() * _JITTER * min(pause_ms, longest_ms)
 
 
 class Outage:

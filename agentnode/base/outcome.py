@@ -7,6 +7,7 @@ from typing import cast
 
 import coord.client
 from agentnode.base.mistakes import rate_limit_hint
+from agentnode.base.outage import outage_delay_ms
 from agentnode.base.prerequisites import NOTHING, Prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.base.tracebacks import format_frames
@@ -146,7 +147,8 @@ def _meaning(error: BaseException, permanent: tuple[type[BaseException], ...]) -
         case _:
             hint = f"\n{rate_limit_hint(error)}".rstrip()
             text = describe(error, MAX_ERROR_BYTES - len(hint)) + hint
-            return Failed(text, retryable=not isinstance(error, permanent))
+            retryable = not isinstance(error, permanent)
+            return Failed(text, retryable, fault=retryable and outage_delay_ms(error) is not None)
 
 
 def _group_meaning(

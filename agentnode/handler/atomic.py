@@ -176,7 +176,7 @@ class Execution:
         assert step is not None
         self._ctx, self._run, self._is_cancelled = ctx, run, is_cancelled
         self.call, self.claim, self._step = call, run.held.claim, step
-        self.is_blocking = isinstance(ctx, TaskContext)
+        self.is_blocking, self.is_strict = isinstance(ctx, TaskContext), run.is_strict
         if self.claim.hedged:
             raise PermanentError(
                 "a hedged task cannot make a transaction, because its second copy would repeat it:"
@@ -242,11 +242,20 @@ class Execution:
 
     async def pause(self, seconds: float) -> None:
         """Wait before another try. Raises TaskCancelledError if the attempt has ended."""
-        if self.is_blocking:
-            self._run.held.cancelled.wait(seconds)
+        if isinstance(self._ctx, TaskContext):  # a test cluster's clock runs only on the loop
+            self._ctx._on_loop(asyncio.sleep(seconds))
         else:
             await asyncio.sleep(seconds)
         self.check_cancelled()
+
+    def postpone_for_outage(self, error: Exception) -> None:
+        """End this execution if the run waits out this error, which is marked as an outage. Another
+        execution then follows before the handler sees anything, even a cancellation."""
+        self._step.tries.postpone_for_outage(error)
+
+    def warn(self, text: str) -> None:
+        """Report a warning about the step, once in a run."""
+        self._run.warn_once(str(self.call), text)
 
     def encode(self, value: object) -> bytes:
         """Return an outcome as it is stored. Raises PermanentError if a replay could not read it

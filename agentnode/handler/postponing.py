@@ -10,6 +10,7 @@ from typing import NoReturn
 from agentnode.handler.base_context import BaseContext
 from agentnode.replay.scope import current_step
 from agentnode.replay.tries import OwnWait, Tries
+from agentnode.replay.tries import StepPostponed as StepPostponed  # noqa: PLC0414
 from agentnode.replay.tries import Suspend as Suspend  # noqa: PLC0414
 
 

@@ -15,10 +15,12 @@ import asyncio
 import json
 import math
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Final, NoReturn, Protocol
 
+from agentnode.base.limits import enclosing_uses, report_failure
 from agentnode.base.logs import get_logger
 from agentnode.base.outage import outage_delay_ms, outage_pause_ms
 from agentnode.base.outcome import Failed, from_exception
@@ -76,6 +78,8 @@ class Tries:
     _due_ms = _pause_ms = 0.0
     _reason = ""
     _own_wait: OwnWait | None = None
+    _is_fault = False  # it counts for circuit breakers
+    _uses: Sequence[int] = ()
     _has_emitted = False  # the last try, in this run
 
     def __init__(self, run: Run, slot: Slot, policy: Policy | None) -> None:
@@ -112,7 +116,7 @@ class Tries:
     def postpone(self, reason: str, after_ms: float = 0, wait: OwnWait | None = None) -> NoReturn:
         """End a try that `can_start_over`. Its outcome is discarded, even if it catches this."""
         self.is_postponed, self._outage_since_ms = True, None
-        self._plan(reason, after_ms, wait)
+        self._plan(Failed(reason), after_ms, wait)
         raise StepPostponed(reason)
 
     def postpone_for_outage(self, error: Exception) -> None:
@@ -147,7 +151,7 @@ class Tries:
             self._outage_since_ms = None
         after_ms = meaning.retry_after_ms
         pause_ms = policy.backoff_ms(self._failures) if after_ms is None else after_ms
-        self._plan(meaning.error, pause_ms * (1 + random.random() * policy.jitter_permille / 1_000))
+        self._plan(meaning, pause_ms * (1 + random.random() * policy.jitter_permille / 1_000))
         return True
 
     def _plan_for_outage(self, error: Exception, meaning: Failed) -> bool:
@@ -158,12 +162,12 @@ class Tries:
         if self._outage_since_ms is None:
             self._outage_since_ms = now_ms
         if (pause_ms := outage_pause_ms(now_ms - self._outage_since_ms, delay_ms)) is not None:
-            self._plan(meaning.error, pause_ms)
+            self._plan(meaning, pause_ms)
         return pause_ms is not None
 
-    def _plan(self, reason: str, pause_ms: float, wait: OwnWait | None = None) -> None:
-        self._reason = reason.partition("\n")[0][:_MAX_ERROR_CHARS]
-        self._pause_ms, self._own_wait = pause_ms, wait
+    def _plan(self, failure: Failed, pause_ms: float, wait: OwnWait | None = None) -> None:
+        self._reason = failure.error.partition("\n")[0][:_MAX_ERROR_CHARS]
+        self._pause_ms, self._own_wait, self._is_fault = pause_ms, wait, failure.fault
 
     def end(self) -> None:
         """Close a try that another one follows, in the step's own thread."""
@@ -171,7 +175,7 @@ class Tries:
         self._run.check()
         if self._run.is_strict and scope is not None and scope.given is not None:
             scope.given.changes(scope.slot)
-        self.count += 1
+        self.count, self._uses = self.count + 1, enclosing_uses(self._run.held)
         self._has_emitted = scope is not None and scope.has_emitted
         if self._has_emitted:
             self._pause_ms = max(self._pause_ms, _AFTER_OUTPUT_MS)
@@ -198,7 +202,21 @@ class Tries:
             "outage_since_ms": self._outage_since_ms,
         }
         item = JournalWrite(JournalState.STEP, self._key(self.count), json.dumps(content).encode())
-        await run.journal.write_in_order(item)
+        with self._hidden_from_handler():
+            await run.journal.write_in_order(item)
+        if self._is_fault:
+            await report_failure(run.services.limits, run.held, self._uses)
+
+    @contextmanager
+    def _hidden_from_handler(self) -> Iterator[None]:
+        """A transaction may have committed just before its outage. So an error of the journal must
+        fail the attempt, and not pass for a failure of the step."""
+        try:
+            yield
+        except Exception as error:
+            if self._outage_since_ms is not None and self._run.is_recording:
+                self._run.break_with(error)
+            raise
 
     async def pause(self, has_timeout: Callable[[], bool]) -> None:
         """Return when the next try is due. Raises the run's suspension if it suspends meanwhile."""
@@ -239,6 +257,7 @@ class Tries:
         run.waiting_begins()
         run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout))
         try:
-            await turn.wait()
+            with self._hidden_from_handler():
+                await turn.wait()
         finally:
             run.waits.withdraw(wait)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias, TypeVar
 from sqlalchemy import Connection, Engine, event, exc, pool, util
 
 from agentnode import PermanentError
+from agentnode.base.outage import mark_outage
 
 if TYPE_CHECKING:  # it needs greenlet, which a blocking engine does not
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -24,6 +25,14 @@ AnyEngine: TypeAlias = "Engine | AsyncEngine"
 _CONFLICT_STATES: Final = ("40001", "40P01")  # serialization failure, deadlock
 _SQLITE_CONFLICTS: Final = (5, 6)  # SQLITE_BUSY, SQLITE_LOCKED
 _NO_SAVEPOINT_STATES: Final = ("3B001", "25P01")  # unknown savepoint, no open transaction
+_DUPLICATE_STATE: Final = "23505"
+# A connection error, too many connections, and a server that is stopping or starting.
+_UNAVAILABLE_STATES: Final = ("08", "53300", "57P01", "57P02", "57P03")
+# libpq reports no state for a failed connection, so these texts show that waiting will not help.
+_MISCONFIGURED: Final = re.compile(
+    "authentication failed|no password|does not exist|pg_hba|permission denied|not permitted"
+    "|certificate|invalid|does not support SSL"
+)
 _ENDS_TRANSACTION: Final = re.compile(
     r"\s*(COMMIT|END|ROLLBACK|ABORT)(\s+(WORK|TRANSACTION))?(\s+AND(\s+NO)?\s+CHAIN)?[\s;]*", re.I
 )
@@ -63,6 +72,24 @@ async def off_loop(engine: AnyEngine, work: Callable[[Engine], _T]) -> _T:
     return await util.greenlet_spawn(work, engine.sync_engine)
 
 
+def connect(engine: Engine) -> Connection:
+    """Open a connection. If the server is unavailable, the error is marked as an outage."""
+    try:
+        return engine.connect()
+    except Exception as error:
+        if _is_unavailable(error, engine):
+            mark_outage(error)
+        raise
+
+
+def _is_unavailable(error: Exception, engine: Engine) -> bool:
+    if state := _state(error):
+        return state.startswith(_UNAVAILABLE_STATES)
+    is_of_driver = isinstance(error, exc.OperationalError | exc.InterfaceError)
+    is_of_network = isinstance(error, OSError) or (is_of_driver and engine.name == "postgresql")
+    return is_of_network and not _MISCONFIGURED.search(str(error))
+
+
 def is_transient(error: BaseException | None) -> bool:
     """Return whether an error, or its cause, is a conflict or a broken connection."""
     seen = set[int]()
@@ -77,21 +104,37 @@ def is_transient(error: BaseException | None) -> bool:
     return False
 
 
+def is_duplicate(error: exc.DBAPIError) -> bool:
+    """Return whether an insert has violated a constraint."""
+    return isinstance(error, exc.IntegrityError) or _state(error) == _DUPLICATE_STATE
+
+
 def has_lost_savepoint(error: exc.DBAPIError) -> bool:
     """Return whether a savepoint could not be released because its transaction had ended."""
     return _state(error) in _NO_SAVEPOINT_STATES or str(error.orig).startswith("no such savepoint")
 
 
-def _state(error: exc.DBAPIError) -> str | None:
-    return getattr(error.orig, "sqlstate", None) or getattr(error.orig, "pgcode", None)
+def _state(error: Exception) -> str | None:
+    """Return the SQLSTATE. pg8000 has only the fields of the server's message, as its argument."""
+    own: Any = getattr(error, "orig", error)
+    fields = next(iter(getattr(own, "args", ())), None)
+    state = getattr(own, "sqlstate", None) or getattr(own, "pgcode", None)
+    return state or (fields.get("C") if isinstance(fields, dict) else None)
+
+
+def _has_disconnected(error: Exception) -> bool:
+    return any(getattr(one, "connection_invalidated", False) for one in (error, error.__cause__))
 
 
 @contextmanager
 def closing(connection: Connection) -> Iterator[Connection]:
-    """Close a connection at the end of the block, and roll back what it has not committed."""
+    """Close a connection at the end of the block, and roll back what it has not committed. If the
+    connection has broken, the block's error is marked as an outage."""
     try:
         yield connection
-    except Exception:
+    except Exception as error:
+        if _has_disconnected(error):
+            mark_outage(error)
         # After a failed commit, SQLAlchemy would return it to the pool in mid-transaction.
         if not (connection.closed or connection.invalidated):
             try:

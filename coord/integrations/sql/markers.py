@@ -14,7 +14,8 @@ from sqlalchemy import Connection, exc
 from sqlalchemy.schema import CreateTable
 
 from agentnode import PermanentError, TaskCancelledError
-from coord.integrations.sql.database import TransientError, begin, is_transient
+from coord.integrations.sql import tenancy
+from coord.integrations.sql.database import TransientError, begin, is_duplicate, is_transient
 
 TABLE: Final = sa.Table(
     "coord_transactions",
@@ -29,7 +30,10 @@ TABLE: Final = sa.Table(
     sa.Column("outcome", sa.LargeBinary),
 )
 _IS_OWN: Final = TABLE.c.idempotency_key == sa.bindparam("key")
-_FIND: Final = sa.select(TABLE.c.outcome, TABLE.c.fencing_token).where(_IS_OWN)
+# It always has one row, which also carries the connection's settings.
+_FIND: Final = sa.select(TABLE.c.outcome, TABLE.c.fencing_token).select_from(
+    sa.select(sa.literal_column("1").label("one")).subquery().outerjoin(TABLE, _IS_OWN)
+)
 _DELETE_FENCE: Final = TABLE.delete().where(
     _IS_OWN, TABLE.c.outcome.is_(None), TABLE.c.fencing_token <= sa.bindparam("token")
 )
@@ -88,19 +92,23 @@ class Marker:
     def outcome(self, connection: Connection) -> bytes | None:
         """Return the committed outcome, if there is one. Raises TaskCancelledError if a later
         holder of the task has left a fence."""
-        for outcome, token in select(connection, _FIND, {"key": self._key}):
-            if outcome is not None and token == self._token and not self._has_inserted:
-                # Test clusters all start at the same virtual time, so their keys repeat.
-                raise PermanentError(
-                    f"{TABLE.name} has a row for this call that another cluster has written:"
-                    " empty that table before each test, together with your own"
-                )
-            if outcome is not None:
-                return bytes(outcome)
+        return self.find(connection)[0]
+
+    def find(self, connection: Connection) -> tuple[bytes | None, tenancy.Settings]:
+        """Return the same as `outcome`, and the settings under which it was read."""
+        query = _FIND.add_columns(*tenancy.columns(connection))
+        [(outcome, token, *values)] = select(connection, query, {"key": self._key})
+        if outcome is not None and token == self._token and not self._has_inserted:
+            # Test clusters all start at the same virtual time, so their keys repeat.
+            raise PermanentError(
+                f"{TABLE.name} has a row for this call that another cluster has written:"
+                " empty that table before each test, together with your own"
+            )
+        if outcome is None and token is not None:
             if token > self._token:
                 raise TaskCancelledError("lease lost: another worker has taken over the task")
             self._has_fence = True
-        return None
+        return None if outcome is None else bytes(outcome), tenancy.Settings(connection, values)
 
     def insert(self, connection: Connection, outcome: bytes | None) -> None:
         """Add the row to the open transaction. This waits for another transaction that has added
@@ -111,5 +119,7 @@ class Marker:
         row = {"idempotency_key": self._key, "fencing_token": self._token, "outcome": outcome}
         try:
             connection.execute(TABLE.insert(), {**row, **self._owner, "written_unix_ms": now_ms()})
-        except exc.IntegrityError as error:
+        except exc.DBAPIError as error:
+            if not is_duplicate(error):
+                raise
             raise TransientError(f"cannot add a row to {TABLE.name}: {error.orig}") from None

@@ -26,6 +26,12 @@ class StepSession(Session):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._flushed_states: set[InstanceState[Any]] = set()
+        self.has_committed = False  # which has only ended a savepoint
+
+    def commit(self) -> None:
+        """End the savepoint."""
+        super().commit()
+        self.has_committed = True
 
     def close(self) -> None:
         """Raise PermanentError if this would roll back."""

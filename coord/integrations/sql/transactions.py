@@ -6,19 +6,22 @@ import asyncio
 import inspect
 import random
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, NoReturn, TypeVar, overload
 
 from sqlalchemy import Connection, Engine, exc, util
 
 from agentnode import AsyncTaskContext, PermanentError, TaskCancelledError, TaskContext
+from agentnode.base.outage import outage_delay_ms
 from agentnode.handler.atomic import Execution, atomic_step
+from agentnode.handler.postponing import StepPostponed
 from coord.common import clock
 from coord.common.durations import backoff
 from coord.integrations.sql import database
-from coord.integrations.sql.database import AnyEngine, TransientError
+from coord.integrations.sql.database import AnyEngine, TransientError, is_transient
 from coord.integrations.sql.markers import Marker
+from coord.integrations.sql.other_connections import writing_only_to
 from coord.integrations.sql.sessions import OPTIONS, StepSession
 
 _T = TypeVar("_T")
@@ -70,8 +73,8 @@ def transaction(
     The step is identified, and its outcome is typed, as in `ctx.step`, except that a `key` never
     answers for other arguments.
 
-    `f` runs again after a serialization failure, a deadlock or a broken connection, so it should
-    have no other effects. If the handler can observe an exception or a cancellation, nothing was
+    `f` runs again after a serialization failure, a deadlock or an outage, so it should have no
+    other effects. If the handler can observe an exception or a cancellation, nothing was
     committed. If that cannot be established, the attempt fails, and the next one finds out.
     """
     if not isinstance(ctx, AsyncTaskContext | TaskContext):
@@ -88,8 +91,10 @@ def transaction(
             " declare the function with `def`"
         )
 
+    doubts: list[Marker] = []
+
     def perform(execution: Execution) -> Awaitable[Any]:
-        return _Transaction(execution, engine).outcome()
+        return _Transaction(execution, engine, doubts).outcome()
 
     # The engines that `execution_options` derives from one engine share its dialect.
     store = engine.dialect, str(engine.get_execution_options().get("schema_translate_map"))
@@ -107,20 +112,25 @@ class _Transaction:
     """One execution of the step.
 
     The marker is inserted last, so a worker that freezes inside the function holds up its successor
-    only if it has locked the application's own rows."""
+    only if it has locked the application's own rows. An execution that is postponed after it may
+    have committed leaves its marker in `doubts`, for the next one."""
 
-    def __init__(self, execution: Execution, engine: AnyEngine) -> None:
+    def __init__(self, execution: Execution, engine: AnyEngine, doubts: list[Marker]) -> None:
         self._execution, self._engine, claim = execution, engine, execution.claim
         self._name = execution.call.span_name
-        self._marker = Marker(
-            execution.key,
-            claim.fencing_token,
-            cluster_id=claim.cluster_id,
-            namespace=execution.namespace(),
-            task_id=claim.task_id,
-            submitted_unix_ms=claim.submitted_unix_ms,
+        self._doubts, self._is_in_doubt = doubts, execution.may_have_committed or bool(doubts)
+        self._marker = (
+            doubts.pop()
+            if doubts
+            else Marker(
+                execution.key,
+                claim.fencing_token,
+                cluster_id=claim.cluster_id,
+                namespace=execution.namespace(),
+                task_id=claim.task_id,
+                submitted_unix_ms=claim.submitted_unix_ms,
+            )
         )
-        self._is_in_doubt = execution.may_have_committed
         self._is_abandoned = False  # a thread outlives the cancellation of its caller
         self._has_called = False
         self._retries = 0
@@ -132,9 +142,13 @@ class _Transaction:
         try:
             try:
                 await self._execution.announce()
-                data = await self._retrying(self._commit)
+                data = await self._retrying(self._commit, may_postpone=True)
             finally:
                 self._is_abandoned = True
+        except StepPostponed:
+            if self._is_in_doubt:
+                self._doubts.append(self._marker)
+            raise
         except (Exception, asyncio.CancelledError) as error:
             if (data := await self._outcome_despite(error)) is None:
                 raise
@@ -166,13 +180,18 @@ class _Transaction:
             unknown.__cause__ = error
             execution.abort(unknown)
 
-    async def _retrying(self, work: Callable[[Connection], _T]) -> _T:
+    async def _retrying(
+        self, work: Callable[[Connection], _T], *, may_postpone: bool = False
+    ) -> _T:
         while True:
             try:
                 return await self._run(work)
             except Exception as error:
                 self._gives_up_s = self._gives_up_s or clock.now_s() + _RETRY_FOR_S
-                if not database.is_transient(error) or clock.now_s() >= self._gives_up_s:
+                is_outage = outage_delay_ms(error) is not None
+                if is_outage and may_postpone and self._retries:  # the pool may only be stale
+                    self._execution.postpone_for_outage(error)
+                if clock.now_s() >= self._gives_up_s or not (is_outage or is_transient(error)):
                     raise
             pause_s = backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S, self._retries)
             self._retries += 1
@@ -183,7 +202,7 @@ class _Transaction:
 
         def connected(engine: Engine) -> _T:
             try:
-                connection = engine.connect()
+                connection = database.connect(engine)
             except Exception as error:
                 if self._is_in_doubt:  # only the database has the answer, so wait for it
                     raise TransientError(f"cannot connect to the database: {error}") from error
@@ -209,7 +228,8 @@ class _Transaction:
     # ---- blocking code
 
     def _commit(self, connection: Connection) -> bytes:
-        if (data := self._marker.outcome(connection)) is not None:
+        data, settings = self._marker.find(connection)
+        if data is not None:
             return data
         self._check_wanted()
         database.begin(connection, exclusive=self._retries > 0)
@@ -221,12 +241,14 @@ class _Transaction:
             data = self._call(connection, session, given)
         finally:
             session.release()
-        self._marker.insert(connection, data)
+        with settings.restored():
+            self._marker.insert(connection, data)
         # In this order, a caller that abandons the thread either stops it or sees the doubt.
         self._is_in_doubt = True
         self._check_wanted()
         connection.commit()
         session.note_commit()
+        settings.reset()
         return data
 
     def _check_wanted(self) -> None:
@@ -259,9 +281,16 @@ class _Transaction:
         """Run the function and flush its session. Return its outcome as it is stored."""
         call = self._execution.call
         assert call.function is not None
-        with database.kept_open(connection, self._name):
-            value = call.function(given, *call.args[1:], **call.kwargs)
-            value = value if given is session else util.await_only(value)
+        is_strict = self._execution.is_strict
+        confined = writing_only_to(connection, self._refuse_write) if is_strict else nullcontext()
+        with database.kept_open(connection, self._name), confined:
+            try:
+                value = call.function(given, *call.args[1:], **call.kwargs)
+                value = value if given is session else util.await_only(value)
+            except Exception as error:
+                if is_strict and session.has_committed and not is_transient(error):
+                    self._warn_of_lost_commit(error)
+                raise
             session.flush()
             data = self._encode(value)  # this runs a generator, which may write too
         try:
@@ -278,6 +307,22 @@ class _Transaction:
             raise
         self._execution.check_unchanged()
         return data
+
+    def _refuse_write(self) -> NoReturn:
+        self._execution.abort(
+            PermanentError(
+                f"{self._name!r} tried to write on another connection, where a retry would repeat"
+                " the write: use the session that it was given, or make another transaction"
+            )
+        )
+
+    def _warn_of_lost_commit(self, error: Exception) -> None:
+        text = (
+            f"{self._name!r} raised an exception after session.commit(), which only ends a"
+            " savepoint, so all its writes were rolled back. To keep them, return a value instead"
+        )
+        error.add_note(text)
+        self._execution.warn(text)
 
     def _encode(self, value: object) -> bytes:
         # Exceptions from a generator's body must not pass for those of the serializer.
