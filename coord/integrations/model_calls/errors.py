@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import email.utils
 import functools
+import json
 import math
+import re
 import time
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from agentnode import Overloaded, PermanentError, StepFailedError
+from agentnode.base.outage import mark_outage
 from coord.integrations.model_calls.tokens import field
 
 _CLIENTS: Final = ("openai.", "anthropic.")
@@ -17,6 +20,9 @@ _GOOGLE: Final = "google.genai."
 FIRST_ERROR_STATUS: Final = 400
 TOO_MANY_REQUESTS: Final = 429
 _OVERLOAD_STATUSES: Final = (TOO_MANY_REQUESTS, 529)
+_UNAVAILABLE: Final = 503
+# After other server errors, such as 502 and 504, the model may have processed the request.
+OUTAGE_STATUSES: Final = (*_OVERLOAD_STATUSES, _UNAVAILABLE)
 # An error in the middle of a stream has no HTTP status of its own, only one of these codes.
 OVERLOAD_CODES: Final = (
     "overloaded_error",
@@ -24,26 +30,30 @@ OVERLOAD_CODES: Final = (
     "rate_limit_exceeded",
     "server_is_overloaded",
 )
-# These come with HTTP 429 too, but last until the account is topped up or the month ends.
-_NO_CREDIT: Final = ("insufficient_quota", "enforced_spend_limit_reached")
+# These come with HTTP 429 too, but last until the account is topped up or the month ends. Gemini
+# has no code for them, and its ordinary rate limits also mention quotas and billing.
+_NO_CREDIT: Final = re.compile(
+    r"insufficient[ _](quota|balance|credit|funds)|spend(ing)?[ _](cap|limit)|credit balance"
+    r"|credits (are|have been) (depleted|exhausted)|all available credits|budget_exceeded"
+    r"|billing_(hard_limit_reached|not_active)|exceeded_current_quota_error",
+    re.IGNORECASE,
+)
 _MAX_RETRY_AFTER_MS: Final = 86_400_000
 _MAX_CAUSES: Final = 16
 # With HTTP 429, this means that the request alone exceeds the account's limit of tokens per minute.
 TOO_LARGE: Final = "Request too large"
 # The errors of httpx, httpx2 and botocore that occur before any of a request is sent.
-_UNSENT: Final = frozenset(
+_UNREACHABLE: Final = frozenset(
     {
         "ConnectError",
         "ConnectTimeout",
         "ConnectTimeoutError",
         "ConnectionRefusedError",
         "EndpointConnectionError",
-        "LocalProtocolError",
         "PoolTimeout",
-        "ProxyError",
-        "UnsupportedProtocol",
     }
 )
+_UNSENT: Final = _UNREACHABLE | {"LocalProtocolError", "ProxyError", "UnsupportedProtocol"}
 
 
 def overloaded(error: BaseException) -> Overloaded | None:
@@ -89,6 +99,48 @@ def _both(own: type[Exception], other: type[Exception]) -> type[Exception]:
     return type(own.__name__, (own, other), {"__module__": own.__module__})
 
 
+def mark_if_outage(error: BaseException) -> None:
+    """Mark the error of a model call if it is an outage: see `agentnode.base.outage`."""
+    if (delay_ms := outage_behind(error)) is not None:
+        mark_outage(error, delay_ms)
+
+
+def outage_behind(error: BaseException) -> int | None:
+    """Return the delay that the provider asks for, or 0, if a request did nothing because the
+    provider is unreachable, unavailable or overloaded. Return None for any other error."""
+    if isinstance(error, BaseExceptionGroup):  # of fallback models, of which one is enough
+        delays = [outage_behind(one) for one in error.exceptions]
+        return min((one for one in delays if one is not None), default=None)
+    causes = list(_causes(error))
+    for cause in reversed(causes):  # the client's own error has the headers
+        if status := _status_of(cause):
+            body = vars(cause).get("body") or vars(cause).get("details")
+            return _outage(status, body, str(cause), headers_of(cause))
+    is_unreachable = any(not _UNREACHABLE.isdisjoint(_class_names(one)) for one in causes)
+    is_untrusted = any("CERTIFICATE_VERIFY_FAILED" in str(one) for one in causes)
+    return 0 if is_unreachable and not is_untrusted else None
+
+
+def outage_in(response: Any) -> int | None:
+    """Do the same as `outage_behind` for a response that has been read."""
+    try:
+        body = json.loads(response.content)
+    except ValueError:
+        body = None
+    return _outage(response.status_code, body, response.text, response.headers)
+
+
+def _outage(status: int, body: object, text: str, headers: Mapping[str, str]) -> int | None:
+    if status not in OUTAGE_STATUSES or _is_too_large(text) or _is_spent(_codes_in(body), text):
+        return None
+    return _retry_after_ms(headers) or _google_delay_ms(body) or 0
+
+
+def has_no_credit(error: BaseException) -> bool:
+    """Return whether a request was refused because the provider's account is spent."""
+    return any(_is_spent(_codes_in(vars(one).get("body")), one) for one in _causes(error))
+
+
 def is_fresh_client_error(error: BaseException) -> bool:
     """Return whether a client has raised this error for a request, and it is not being replayed."""
     causes = list(_causes(error))
@@ -113,8 +165,8 @@ def is_interruption(error: BaseException) -> bool:
 
 def is_overload_event(error: object) -> bool:
     """Return whether the error in an event of a stream is a rate limit or an overload."""
-    codes = _codes_in(error)
-    return _is_transient(codes, field(error, "code")) and not _is_too_large(field(error, "message"))
+    codes, message = _codes_in(error), field(error, "message")
+    return _is_transient(codes, field(error, "code"), message) and not _is_too_large(message)
 
 
 def headers_of(error: BaseException) -> Mapping[str, str]:
@@ -152,7 +204,7 @@ def _status_of(error: BaseException) -> int:
 
 
 def _meaning_of(error: BaseException) -> Overloaded | PermanentError | None:
-    if not _is_transient(_codes_in(vars(error).get("body")), _status_of(error)):
+    if not _is_transient(_codes_in(vars(error).get("body")), _status_of(error), error):
         return None
     if _is_too_large(error):
         return PermanentError(
@@ -173,8 +225,12 @@ def _codes_in(body: object) -> list[object]:
     return codes + [field(field(one, "details"), "error_code") for one in parts]
 
 
-def _is_transient(codes: list[object], status: object) -> bool:
-    if any(code in _NO_CREDIT for code in codes):
+def _is_spent(codes: list[object], message: object) -> bool:
+    return _NO_CREDIT.search(f"{codes} {message}") is not None
+
+
+def _is_transient(codes: list[object], status: object, message: object) -> bool:
+    if _is_spent(codes, message):
         return False
     return status in _OVERLOAD_STATUSES or any(code in OVERLOAD_CODES for code in codes)
 

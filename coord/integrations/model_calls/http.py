@@ -21,6 +21,7 @@ from coord.integrations.model_calls import admission, errors
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prompts import Prompt, read_prompt
 from coord.integrations.model_calls.replies import Reply
+from coord.integrations.model_calls.resending import Sending
 from coord.integrations.model_calls.unlisted import UnlistedRequest
 
 # Both libraries call this for each request on the wire. A wrapper around the public `send` would
@@ -62,10 +63,7 @@ def is_observable(client: object) -> bool:
 
 
 def _blocking(send: Any) -> Any:
-    @functools.wraps(send)
-    def wrapper(client: Any, request: Any) -> Any:
-        if (seen := _observe(request)) is None:
-            return send(client, request)
+    def observed(client: Any, seen: Observation) -> Any:
         token = observer.set(None)  # a transport may itself use a client
         try:
             response = send(client, seen.request)
@@ -75,19 +73,26 @@ def _blocking(send: Any) -> Any:
         finally:
             observer.reset(token)
         seen.answered(response, is_async=False)
-        if response.status_code == errors.TOO_MANY_REQUESTS:
+        if response.status_code in errors.OUTAGE_STATUSES:
             response.read()
             _stop_futile_retries(response)
         return response
+
+    @functools.wraps(send)
+    def wrapper(client: Any, request: Any) -> Any:
+        sending = Sending(request)
+        while (seen := _observe(request)) is not None:
+            with sending.once():
+                sending.response = observed(client, seen)
+            if not sending.repeats_blocking():
+                return sending.result()
+        return send(client, request)
 
     return wrapper
 
 
 def _asynchronous(send: Any) -> Any:
-    @functools.wraps(send)
-    async def wrapper(client: Any, request: Any) -> Any:
-        if (seen := _observe(request)) is None:
-            return await send(client, request)
+    async def observed(client: Any, seen: Observation) -> Any:
         outer = observer.get()
         observer.set(None)  # a transport may itself use a client
         try:
@@ -99,10 +104,20 @@ def _asynchronous(send: Any) -> Any:
             raise
         observer.set(outer)
         seen.answered(response, is_async=True)
-        if response.status_code == errors.TOO_MANY_REQUESTS:
+        if response.status_code in errors.OUTAGE_STATUSES:
             await response.aread()
             _stop_futile_retries(response)
         return response
+
+    @functools.wraps(send)
+    async def wrapper(client: Any, request: Any) -> Any:
+        sending = Sending(request)
+        while (seen := _observe(request)) is not None:
+            with sending.once():
+                sending.response = await observed(client, seen)
+            if not await sending.repeats():
+                return sending.result()
+        return await send(client, request)
 
     return wrapper
 

@@ -117,6 +117,10 @@ class Watch:
             is_read = one.reply is not None and (error is not None or one.reply.has_finish_reason)
             if self._role is Role.ADAPTER or is_read:
                 one.settle(is_last_chance=True)
+        if isinstance(error, Exception) and (
+            self._role is not Role.FAILURES or errors.is_fresh_client_error(error)
+        ):
+            errors.mark_if_outage(error)
         if self._role is Role.CLIENT and isinstance(error, Exception) and not self._in_adapter():
             errors.mark_for_the_worker(error)
         if self._failure is not None and error is None:

@@ -15,7 +15,12 @@ from pydantic_ai.exceptions import (
 from pydantic_ai.messages import ModelResponse
 
 from agentnode import Overloaded, PermanentError, StepFailedError
-from coord.integrations.model_calls.errors import bounded_delay_ms, futile, overloaded
+from coord.integrations.model_calls.errors import (
+    bounded_delay_ms,
+    futile,
+    has_no_credit,
+    overloaded,
+)
 
 _ATTACHED: Final = "_pydantic_ai_"  # the prefix of what the framework notes on an error
 _RESPONSES: Final = "_coord_responses"
@@ -36,6 +41,8 @@ def as_overloaded(error: BaseException) -> Overloaded | None:
         if len(members) < len(error.exceptions):
             return None
         return min(members, key=lambda one: one.retry_after_ms or 0)  # one model is enough
+    if has_no_credit(error):
+        return None
     if isinstance(error, ModelRateLimitError | ModelOverloadedError) and futile(error) is None:
         seconds = error.retry_after or 0
         delay_ms = bounded_delay_ms(seconds * 1000) if seconds > 0 else None

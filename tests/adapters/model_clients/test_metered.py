@@ -6,7 +6,7 @@ import asyncio
 import gc
 import gzip
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -40,61 +40,14 @@ from coord.integrations.usage import charge_usage, metered, rate_limits, set_pri
 from coord.testing import LocalCluster
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import ADAPTERS, ASYNC, BLOCKING, CLAUDE, GPT, STREAMED, WAYS, Ways
-from tests.support.provider_formats import TEXT, event, respond
+from tests.support.provider_formats import TEXT, event
+from tests.support.scripted_provider import Provider
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Model '.*' is deprecated")]
 
 ESTIMATE = 2_000
 QUESTION = {"model": GPT, "messages": [{"role": "user", "content": "Hi"}]}
 TOO_LARGE = "Request too large for gpt-4.1 on tokens per min (TPM): Limit 30000, Requested 41000."
-
-
-class Provider:
-    """Treats its requests as the script says, and further ones as its last entry: "ok", "hang",
-    "timeout", "refuse", an HTTP status, or a function that changes the pieces of the answer."""
-
-    def __init__(self, *script: Any, library: Any = httpx2, message: str = "no") -> None:
-        self.requests: list[dict[str, Any]] = []
-        self._script, self._library, self._message = script or ("ok",), library, message
-        self.http = library.AsyncClient(transport=library.MockTransport(self._answer_later))
-        self.blocking_http = library.Client(transport=library.MockTransport(self._answer_now))
-
-    def ways(self, **options: Any) -> Ways:
-        return Ways(BASE_URL, self.http, self.blocking_http, **options)
-
-    def openai(self) -> openai.AsyncOpenAI:
-        options = {"base_url": BASE_URL, "api_key": "dummy", "max_retries": 0}
-        return openai.AsyncOpenAI(http_client=self.http, **options)
-
-    def _answer_now(self, request: Any) -> Any:
-        return self._answer(request, lambda pieces, _: iter(pieces))
-
-    def _answer_later(self, request: Any) -> Any:
-        async def content(pieces: list[bytes], hangs: bool) -> AsyncIterator[bytes]:
-            for one in pieces[: len(pieces) // 2] if hangs else pieces:
-                yield one
-            if hangs:
-                await asyncio.Event().wait()
-
-        return self._answer(request, content)
-
-    def _answer(self, request: Any, content: Callable[[list[bytes], bool], Any]) -> Any:
-        action = self._script[min(len(self.requests), len(self._script) - 1)]
-        self.requests.append(json.loads(request.content))
-        if action in ("timeout", "refuse"):
-            errors = {"timeout": self._library.ReadTimeout, "refuse": self._library.ConnectError}
-            raise errors[action]("failed")
-        if isinstance(action, int):
-            error = {"code": action, "message": self._message, "details": [{"retryDelay": "600s"}]}
-            headers = {"retry-after": "600"} if action == 429 and self._message == "no" else {}
-            return self._library.Response(action, headers=headers, json={"error": error})
-        form, pieces = respond(request.url.path, self.requests[-1], 100, 20)
-        pieces = action(pieces) if callable(action) else pieces
-        headers = {"content-type": form}
-        if pieces[0].startswith(b"\x1f\x8b"):
-            headers["content-encoding"] = "gzip"
-        body = content(pieces, action == "hang")
-        return self._library.Response(200, headers=headers, content=body)
 
 
 @dataclass
