@@ -76,6 +76,7 @@ class Branches(ABC):
     def __init__(self) -> None:
         self.root = Branch("", None, None)
         self.on_activity: Callable[[], None] = lambda: None
+        self.context_for_task: Callable[[], Context] | None = None  # in place of a plain copy
         self._root_task: asyncio.Task[Any] | None = None
         self.thread = 0  # the handler's own, if it runs in one
         self.has_other_threads = False  # they have made a call
@@ -109,7 +110,7 @@ class Branches(ABC):
 
     def close(self) -> None:
         """Stop following tasks, and free what they refer to."""
-        self._root_task = self.root.work = None
+        self._root_task = self.root.work = self.context_for_task = None
         self._others.clear()
         self.on_activity = lambda: None
 
@@ -211,6 +212,8 @@ class _Factory:
     ) -> asyncio.Task[Any]:
         branches = _branches_for(options)
         work = work if branches is None else branches.adopted(work)
+        if branches is not None and branches.context_for_task and options.get("context") is None:
+            options["context"] = branches.context_for_task()
         task: asyncio.Task[Any] = self._inner(loop, work, **options)
         if branches is not None:
             branches.spawned(task, work)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import inspect
 import math
+import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import Context, ContextVar, copy_context
 from dataclasses import KW_ONLY
+from functools import partial
+from types import FrameType
 from typing import Final, Literal, NamedTuple
 
 from agentnode.base.durations import Duration, Share
@@ -24,6 +28,7 @@ _FIELDS: Final = (
     *("backoff_max_ms", "retry_jitter_permille"),
 )
 _JITTER_PERMILLE: Final = 200
+_GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +86,36 @@ def policy_of(retry: Retry) -> Policy:
     return policy
 
 
-_current: ContextVar[tuple[Run, Policy] | None] = ContextVar("retrying", default=None)
+@dataclass(slots=True)
+class _Block:
+    """An open block, or one that a task has inherited. `frame_id` identifies the function that is
+    inside it, until it ends."""
+
+    run: Run
+    policy: Policy
+    frame_id: int = 0
+
+
+_current: ContextVar[_Block | None] = ContextVar("retrying", default=None)
+
+
+class _Blocks:
+    """What a context variable cannot tell about the blocks of a run. A generator shares its
+    consumer's context, so its blocks are kept by its frame, and apply while that is running."""
+
+    def __init__(self) -> None:
+        self.of_handler: _Block | None = None  # the innermost one in a plain handler's own thread
+        self.of_generators: dict[FrameType, list[Policy]] = {}
+
+    def innermost(self, frame: FrameType | None, block: _Block | None) -> Policy | None:
+        """Return the policy for a stack whose innermost ordinary block is given."""
+        while self.of_generators and frame is not None:
+            if block is not None and id(frame) == block.frame_id:
+                break
+            if policies := self.of_generators.get(frame):
+                return policies[-1]
+            frame = frame.f_back
+        return None if block is None else block.policy
 
 
 @contextmanager
@@ -93,21 +127,78 @@ def retrying(run: Run, policy: Policy) -> Iterator[None]:
             f"ctx.retrying needs feature level {RETRYING_LEVEL}, and the cluster is below it:"
             " upgrade every node, run `coord cluster level raise`, and retry the task"
         )
-    outer, of_handler = _current.get(), run.retrying
-    _current.set((run, policy))  # not reset by token, since a coroutine may be closed elsewhere
-    is_handler = threading.get_ident() == run.branches.thread
+    run.retrying = run.retrying or _Blocks()
+    with _entered(run, policy, _owner_of(sys._getframe())):
+        yield
+
+
+def _owner_of(frame: FrameType) -> FrameType:
+    """Return the frame whose `with` statement has entered a block. That is not a generator which
+    `contextlib` drives, because such a one lends the block to its caller."""
+    while (caller := frame.f_back) is not None and (
+        _is_contextlib(frame) or (frame.f_code.co_flags & _GENERATOR and _is_contextlib(caller))
+    ):
+        frame = caller
+    return frame
+
+
+def _is_contextlib(frame: FrameType) -> bool:
+    return frame.f_globals.get("__name__") == "contextlib"
+
+
+def _entered(run: Run, policy: Policy, owner: FrameType) -> AbstractContextManager[None]:
+    if owner.f_code.co_flags & _GENERATOR:
+        return _in_generator(run, policy, owner)
+    return _in_function(_Block(run, policy, id(owner)))
+
+
+@contextmanager
+def _in_function(block: _Block) -> Iterator[None]:
+    blocks: _Blocks = block.run.retrying
+    outer, of_handler = _current.get(), blocks.of_handler
+    _current.set(block)  # not reset by token, since a coroutine may be closed elsewhere
+    is_handler = threading.get_ident() == block.run.branches.thread
     if is_handler:
-        run.retrying = policy
+        blocks.of_handler = block
     try:
         yield
     finally:
+        block.frame_id = 0
         _current.set(outer)
         if is_handler:
-            run.retrying = of_handler
+            blocks.of_handler = of_handler
+
+
+@contextmanager
+def _in_generator(run: Run, policy: Policy, frame: FrameType) -> Iterator[None]:
+    blocks: _Blocks = run.retrying
+    (policies := blocks.of_generators.setdefault(frame, [])).append(policy)
+    run.branches.context_for_task = partial(_context_for_task, run)
+    try:
+        yield
+    finally:
+        policies.pop()
+        if not policies:
+            del blocks.of_generators[frame]
+
+
+def _context_for_task(run: Run) -> Context:
+    """A task has a stack of its own, so it inherits a generator's policy as an ordinary block."""
+    context = copy_context()
+    if (policy := current_policy(run)) is not None:
+        context.run(_current.set, _Block(run, policy))
+    return context
 
 
 def current_policy(run: Run) -> Policy | None:
     """Return the policy for a step that is made here. The threads of a pool do not inherit context
     variables, so they follow the block that the handler's own thread is in."""
-    found = _current.get()
-    return found[1] if found is not None and found[0] is run else run.retrying
+    blocks: _Blocks | None = run.retrying
+    if blocks is None:
+        return None
+    block = _current.get()
+    policy = blocks.innermost(sys._getframe(), block if block and block.run is run else None)
+    if policy is None and run.branches.thread:
+        frame = sys._current_frames().get(run.branches.thread) if blocks.of_generators else None
+        return blocks.innermost(frame, blocks.of_handler)
+    return policy
