@@ -114,6 +114,7 @@ class Run(ABC):
         self.source = source
         self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
         self.retrying: Any = None  # see `agentnode.replay.retries`
+        self.idle_steps: list[Slot] = []  # they wait for a suspension: see `agentnode.replay.tries`
         self.locks: RunLocks | None = None
         self._final_keys: set[str] = set()  # see `make_final`
         self.journal = Journal(held, services.journal)
@@ -591,6 +592,15 @@ class Run(ABC):
     def hold_calls(self, pending: int) -> bool:
         with self._lock:
             if self._open > pending:
+                return False
+            self.held_back = asyncio.Event()
+            return True
+
+    def hold_calls_unless_busy(self, idle_steps: int | None) -> bool:
+        """Keep new calls from starting, unless an effect is running, or more steps than these."""
+        with self._lock:
+            is_busy = idle_steps is not None and self._open > idle_steps + self.waits.count
+            if is_busy or self.held_back or any(kind is Kind.EFFECT for kind, _ in self._exclusive):
                 return False
             self.held_back = asyncio.Event()
             return True

@@ -6,8 +6,8 @@ policy's attempts.
 
 All tries are one call, so they share its idempotency key, and the rules of replay see only its last
 outcome. Each failed try leaves an aside with the time of the next one. A long backoff is a wait
-under a key that no rule reads, so the task can suspend during it. So is any backoff after a try
-that has emitted output, because only a new run of the handler can replace those chunks."""
+under a key that no rule reads, so the task can suspend during it. After a try that has emitted
+output, the task must suspend, because only a new run of the handler can replace those chunks."""
 
 from __future__ import annotations
 
@@ -35,13 +35,20 @@ from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Address, Slot
 from agentnode.replay.waits import Pending
 from coord.client.journal_types import RESOLVED_KEY
+from coord.client.shielding import shielded
+from coord.common import clock
 
 _SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
-_AFTER_OUTPUT_MS: Final = 1_000  # the least backoff, since a wait that is due does not suspend
+_OTHER_STEPS_S: Final = 600  # they may depend on the step that waits for them to end
+_POLL_S: Final = 0.1
 _MAX_ERROR_CHARS: Final = 500
 _NOT_RETRIED: Final = (
     "ctx.retrying did not try this step again, because it had made durable calls of its own. Move"
     " the part that can fail into an inner step"
+)
+_OUTPUT_STAYS: Final = (
+    "a step inside ctx.once is retried after it has emitted output, so readers get those chunks"
+    " twice. Make the step outside the effect"
 )
 
 
@@ -80,6 +87,7 @@ class Tries:
     _own_wait: OwnWait | None = None
     _is_fault = False  # it counts for circuit breakers
     _uses: Sequence[int] = ()
+    _outer: Scope | None = None
     _has_emitted = False  # the last try, in this run
 
     def __init__(self, run: Run, slot: Slot, policy: Policy | None) -> None:
@@ -177,8 +185,7 @@ class Tries:
             scope.given.changes(scope.slot)
         self.count, self._uses = self.count + 1, enclosing_uses(self._run.held)
         self._has_emitted = scope is not None and scope.has_emitted
-        if self._has_emitted:
-            self._pause_ms = max(self._pause_ms, _AFTER_OUTPUT_MS)
+        self._outer = None if scope is None else scope.outer
 
     async def record(self) -> None:
         """Record the try that has just ended."""
@@ -233,10 +240,35 @@ class Tries:
             await self._own_wait(suspend)
         elif not self._due_ms:
             return
-        elif (left_ms := self._due_ms - run.waits.now_ms()) <= _SHORT_MS and not self._has_emitted:
+        elif (left_ms := self._due_ms - run.waits.now_ms()) <= _SHORT_MS:
             await asyncio.sleep(max(0, left_ms) / 1_000)
         else:
             await self._wait(key, (), self._due_ms, has_timeout)
+        run.check()
+        if self._has_emitted:
+            await self._restart_handler(f"{key};output")
+
+    async def _restart_handler(self, key: str) -> None:
+        """Suspend as soon as the other steps have ended. Those around this one run again."""
+        run, slots, outer = self._run, [self._slot], self._outer
+        while outer is not None and outer.owner is run and outer.running:
+            if outer.call.kind is Kind.EFFECT:
+                run.warn_once("retried output", _OUTPUT_STAYS)
+                return
+            slots.append(outer.slot)
+            outer = outer.outer
+        run.idle_steps += slots
+        try:
+            due_s = clock.now_s() + _OTHER_STEPS_S
+            while run.is_recording:
+                idle = len(set(run.idle_steps)) if clock.now_s() < due_s else None
+                if run.hold_calls_unless_busy(idle):
+                    await shielded(run.journal.start(run.waits.interrupt(key)))
+                    break
+                await asyncio.sleep(_POLL_S)
+        finally:
+            for one in slots:
+                run.idle_steps.remove(one)
         run.check()
 
     async def _wait(

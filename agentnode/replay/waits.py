@@ -492,6 +492,22 @@ class Waits:
         finally:
             self._handler.release_calls(waits_for)
 
+    async def interrupt(self, key: str) -> None:
+        """Suspend the task for a moment, although steps may be running. They run again afterwards,
+        as after a crash. The caller has made the handler hold its calls."""
+        waits_for = None
+        try:
+            await self._flush()
+            request = partial(self._request, Suspension(key, (), 1, keep_concurrency=True))
+            waits_for = "1 ms" if await self._journal.in_order(request) is None else None
+        finally:
+            self._handler.release_calls(waits_for)
+
+    @property
+    def count(self) -> int:
+        """The number of pending waits."""
+        return len(self._pending)
+
     def _marked(self, names: Sequence[str], *, only: bool = False) -> list[str]:
         """Mark the signals that answer `questions`, so that the queue publishes their events. With
         `only`, leave out the others."""

@@ -1,11 +1,13 @@
 """A step that `ctx.retrying` tries again replaces the output of its failed try."""
 
+import asyncio
+
 import pytest
 
 from agentnode import Agent, Context, OutputChunk, OutputReset, Retry, TaskContext, current_context
 
 QUICKLY = Retry(3, backoff_initial_ms=1)
-tries = []
+tries, others = [], []
 
 
 def model() -> str:
@@ -29,10 +31,41 @@ def in_thread(ctx: TaskContext) -> str:
         return ctx.step(model)
 
 
-@pytest.mark.parametrize("handler", [in_coroutine, in_thread])
+async def slow() -> None:
+    others.append("began")
+    await asyncio.sleep(30)
+    others.append("ended")
+
+
+async def beside_a_step(ctx: Context) -> str:
+    return (await asyncio.gather(in_coroutine(ctx), ctx.step(slow)))[0]
+
+
+async def beside_an_effect(ctx: Context) -> str:
+    return (await asyncio.gather(in_coroutine(ctx), ctx.once(slow, key="slow")))[0]
+
+
+async def under_a_timeout(ctx: Context) -> str:
+    async with asyncio.timeout(60):
+        return await in_coroutine(ctx)
+
+
+async def outer() -> str:
+    return await in_coroutine(current_context())
+
+
+async def inside_a_step(ctx: Context) -> str:
+    return await ctx.step(outer)
+
+
+@pytest.mark.parametrize(
+    "handler",
+    [in_coroutine, in_thread, beside_a_step, beside_an_effect, under_a_timeout, inside_a_step],
+)
 @pytest.mark.parametrize(("strict", "durable"), [(True, True), (True, False), (False, True)])
 async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, strict, durable):
     tries.clear()
+    others.clear()
     agent = Agent(strict=strict)
     reply = agent.task(retry=Retry(1), durable_output=durable)(handler)
     cluster.work(agent)
@@ -43,3 +76,4 @@ async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, str
         elif isinstance(event, OutputChunk):
             text += event.value
     assert (await task.result(), text, len(tries)) == ("Hello", "> Hello", 3)
+    assert others == (["began", "ended"] if "beside" in handler.__name__ else [])
