@@ -16,7 +16,7 @@ from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
-from agentnode import Agent, Context, Retry, TaskFailedError
+from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
 from coord.client import Breaker
 from coord.integrations.pydantic_ai import CoordDurability
 from coord.testing import LocalCluster
@@ -64,9 +64,8 @@ async def test_a_strict_run_waits_without_a_worker(cluster, way):
     assert (await handle.result(), len(provider.requests)) == (TEXT, len(DOWN) + 1)
 
 
-@pytest.mark.parametrize("way", ["openai", "openai_blocking"])
 @pytest.mark.parametrize("where", ["effect", "after a billed request", "beside another request"])
-async def test_a_request_is_sent_again_in_place_if_its_step_cannot_start_over(cluster, way, where):
+async def test_a_request_is_sent_again_in_place_if_its_step_cannot_start_over(cluster, where):
     provider = Provider(*(() if where == "effect" else ["ok"]), *DOWN, "ok")
     ways = provider.ways()
     RUNS.clear()
@@ -74,10 +73,10 @@ async def test_a_request_is_sent_again_in_place_if_its_step_cannot_start_over(cl
     async def ask():
         RUNS.append(None)
         if where == "beside another request":
-            return (await asyncio.gather(ways.call(way, "1"), ways.call(way, "2")))[1]
+            return (await asyncio.gather(ways.openai("1"), ways.openai("2")))[1]
         if where != "effect":
-            await ways.call(way, "1")
-        return await ways.call(way, "2")
+            await ways.openai("1")
+        return await ways.openai("2")
 
     async def work(ctx: Context):
         call = ctx.once if where == "effect" else ctx.step
@@ -87,6 +86,18 @@ async def test_a_request_is_sent_again_in_place_if_its_step_cannot_start_over(cl
     assert await state_after(cluster, handle, 30) == "CLAIMED"
     assert (await handle.result(), len(RUNS)) == (TEXT, 1)
     assert len(provider.requests) == len(DOWN) + (1 if where == "effect" else 2)
+
+
+async def test_a_plain_handler_waits_in_place_and_informs_its_breaker(cluster):
+    limits, ways = cluster.client.limits, Provider(*DOWN[:4], "ok").ways()
+    await limits.set("api", breaker=Breaker(500, min_calls=3, open_ms=600_000))
+
+    def work(ctx: TaskContext):
+        with ctx.limit("api"):
+            return ctx.once(lambda: ways.openai_blocking("Hi"), key="ask")
+
+    assert await (await start(cluster, work)).result() == TEXT
+    assert (await limits.get("api")).breaker_state == "open"
 
 
 @pytest.mark.parametrize("kind", ["step", "once"])
@@ -172,7 +183,6 @@ async def test_a_fallback_model_answers_immediately(cluster):
         (True, "step", "task"),
         (True, "step", "block"),
         (True, "once", "task"),
-        (True, "once", "block"),
     ],
 )
 async def test_an_outage_opens_only_the_breakers_around_it(cluster, strict, kind, holder):
@@ -184,7 +194,7 @@ async def test_an_outage_opens_only_the_breakers_around_it(cluster, strict, kind
         async with ctx.limit("other"):
             await ctx.now()
         async with ctx.limit("api"):
-            return await getattr(ctx, kind)(lambda: ways.call("openai_blocking", "Hi"), key="ask")
+            return await getattr(ctx, kind)(lambda: ways.openai("Hi"), key="ask")
 
     needs = {"limits": {"api": 1}} if holder == "task" else {}
     await start(cluster, work, strict=strict, retry=Retry(5), **needs)
