@@ -57,7 +57,7 @@ class Use:
         while not held.cancelled.is_set():
             try:
                 return await self._limits.take(
-                    held.claim, name, self.cost, use=self._number, wait_ms=wait_ms, for_request=True
+                    held.claim, name, self.cost, use=self.number, wait_ms=wait_ms, for_request=True
                 )
             except CoordError as error:
                 if not is_worth_repeating(error):

@@ -924,6 +924,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.RetryChildRequest.task_id": "The parent, and its lease.",
     "coord.v1.RetryChildResponse.retried": "The child runs again, so the parent should wait for its next end.",
     "coord.v1.ReturnLimitRequest.charge": "The amount spent from a budget; absent = the cost.",
+    "coord.v1.ReturnLimitRequest.name": "If empty, nothing is released, and `outcome` must be a failure that the task is going to retry. It counts for the breakers of this `use` or, with 0, of the task's own limits.",
     "coord.v1.ReturnMessageRequest.error": "If set, the message becomes a dead letter with this error.",
     "coord.v1.ReturnMessageRequest.received_as": "The key under which the task has received the message.",
     "coord.v1.RevokeCertificateRequest.serial": "Hexadecimal, as printed by `openssl x509 -serial`.",

@@ -156,7 +156,7 @@ async def test_a_spent_account_is_an_ordinary_failure(cluster, way, message, is_
     async def work(ctx: Context):
         return await ways.ask(ctx, way, "Hi")
 
-    handle = await start(cluster, work)
+    handle = await start(cluster, work, retention_ms=10**7)
     assert await state_after(cluster, handle, 800) == ("DEAD" if is_spent else "COMPLETED")
 
 
