@@ -195,7 +195,8 @@ class DurableCall:
 
     async def _respecting(self, locks: RunLocks, perform: Callable[[], Awaitable[Any]]) -> Any:
         await locks.before_call(self._origin, locks.obstacle())
-        return await perform()
+        with contextlib.nullcontext() if self._call.kind is Kind.WAIT else locks.acting():
+            return await perform()
 
     async def _never(self) -> Any:
         assert self._run.services.hold is not None

@@ -7,9 +7,10 @@ hold its lock**, whether the lock was lost or an earlier execution has released 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
@@ -26,6 +27,7 @@ from coord.client.journal_types import HINT_MARK, LOST_LOCK, UNLOCKED_HINT, Jour
 from coord.client.primitives.run_locks import exit_lock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
+_OUTLAST_S: Final = 300
 _UNKNOWN: Final = "a removed block"
 _LOST: Final = (
     LOST_LOCK + " {name!r} of entry {entry}, and another holder may have changed"
@@ -57,8 +59,8 @@ _creating: Final = threading.Lock()
 
 
 class Locks:
-    """`begin`, `end`, `obstacle` and `note_failure` belong to the code in the block, in any thread.
-    The rest belongs to the event loop."""
+    """`begin`, `end`, `obstacle`, `acting` and `note_failure` work in the thread of a block. The
+    rest belongs to the event loop."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -66,6 +68,7 @@ class Locks:
         self.tokens = {} if left is None else dict(left.locks)  # by block; 0 while it waits
         self._unvisited = set(self.tokens)
         self._open: dict[Block, None] = {}
+        self._acting: set[object] = set()
         self._deferred: list[Block] = []
         self._releasing: set[asyncio.Task[None]] = set()
 
@@ -134,6 +137,28 @@ class Locks:
                 return block
         return None
 
+    @contextlib.contextmanager
+    def acting(self) -> Iterator[None]:
+        """Enclose a new step or effect. A branch that has outlived the handler may begin none in a
+        block, because the end of the task releases the lock."""
+        if not self._around():
+            yield
+            return
+        self._acting.add(call := object())
+        try:
+            if self._run.has_ended:
+                raise self._run.left_behind()
+            yield
+        finally:
+            self._acting.discard(call)
+
+    async def outlast_calls(self) -> None:
+        """Return when such branches have finished the calls that they were making in blocks."""
+        waited_s = 0.0
+        while self._acting and not self._run.held.is_cancelled and waited_s < _OUTLAST_S:
+            await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
+            waited_s += pause_s
+
     async def before_call(self, origin: Origin, obstacle: Block | None) -> None:
         """Park the run, or release the locks that have waited for its next call."""
         if obstacle is not None and (request := obstacle.request) is not None:
@@ -176,13 +201,17 @@ class Locks:
         run = self._run
         if not run.is_recording or run.error is not None:
             return False
-        if suspends or not all(one.is_entered for one in [*self._open]):
+        if suspends or (self._deferred and not run.waits.cancelling and self._holds_up_branch()):
             self.release_deferred()
         is_settled = not run.in_threads or not run.branches.has_threads
         if suspends and self._unvisited and is_settled and not run.is_behind():
             while self._unvisited:
                 self._send(_UNKNOWN, partial(int, self._unvisited.pop()))
         return await self.released()
+
+    def _holds_up_branch(self) -> bool:
+        wanted = {one.name for one in [*self._open] if not one.is_entered}
+        return any(one.name in wanted for one in self._deferred)
 
     async def released(self) -> bool:
         """Return when the cluster has answered all releases, and whether there were any."""

@@ -8,6 +8,7 @@ import json
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import cached_property, partial
 from typing import Any, Final, NoReturn, Protocol
 
@@ -83,7 +84,11 @@ class RunLocks(Protocol):
 
     def obstacle(self, *, may_block: bool = False) -> Any: ...
 
+    def acting(self) -> AbstractContextManager[None]: ...
+
     def release_deferred(self) -> None: ...
+
+    async def outlast_calls(self) -> None: ...
 
     async def before_call(self, origin: Origin, obstacle: Any) -> None: ...
 
@@ -210,9 +215,10 @@ class Run(ABC):
     def close(self) -> None:
         """Note that the handler has ended. Calls that it left behind record only their values."""
         self.has_ended = True
-        self._stop(self._left_behind)
+        self._stop(self.left_behind)
 
-    def _left_behind(self) -> BaseException:
+    def left_behind(self) -> BaseException:
+        """Return the exception for a branch that has outlived the handler."""
         return TaskCancelledError() if self.in_threads else asyncio.CancelledError()
 
     @property
@@ -233,7 +239,8 @@ class Run(ABC):
         if (parked := await self._parking(outcome)) is not None:
             give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
             return parked
-        if self.locks is not None:
+        if self.locks is not None and not self.is_suspended:
+            await self.locks.outlast_calls()
             if has_returned and self._fatal is None:
                 self.locks.release_deferred()
             await self.locks.released()
@@ -586,7 +593,7 @@ class Run(ABC):
         """Start the grace period again. A branch that has outlived the handler cannot wait, because
         a suspension would discard the handler's outcome."""
         if self.has_ended:
-            raise self._left_behind()
+            raise self.left_behind()
         self._active_s = clock.now_s()
 
     def hold_calls(self, pending: int) -> bool:

@@ -65,9 +65,9 @@ class BlockingCall:
                 self._on_loop(run.journal.write(*items))
             if (replayed := self._replay(as_entry)) is not None:
                 return replayed
-            if run.locks is not None and run.services.hold is None:
-                self._respect_locks(run.locks)
-            return perform()
+            if run.locks is None or run.services.hold is not None or self._origin.scope is not None:
+                return perform()
+            return self._respecting(run.locks, perform)
 
         run.check()
         found, visit = run.begin(call, self._origin), None
@@ -89,11 +89,13 @@ class BlockingCall:
         run.observe(call, self._origin, outcome)
         return value
 
-    def _respect_locks(self, locks: RunLocks) -> None:
-        if self._origin.scope is not None:
-            return
+    def _respecting(
+        self, locks: RunLocks, perform: Callable[[], tuple[bytes, Any]]
+    ) -> tuple[bytes, Any]:
         if (obstacle := locks.obstacle(may_block=True)) or locks.has_releases:
             self._on_loop(locks.before_call(self._origin, obstacle))
+        with locks.acting():
+            return perform()
 
     def _hold(self) -> Any:
         assert self._run.services.hold is not None

@@ -123,7 +123,7 @@ async def trial(seed, *, strict, lock=of_run):
 
 @pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize(
-    "seeds", [range(3), pytest.param(range(3, 500), marks=pytest.mark.long)], ids=str
+    "seeds", [(0, 126, 163), pytest.param(range(500), marks=pytest.mark.long)], ids=str
 )
 async def test_no_write_is_stale_and_every_run_ends(seeds, strict):
     for seed in seeds:

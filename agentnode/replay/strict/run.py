@@ -101,7 +101,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 self._cut_short.add(step.slot)
             super().check()
             if self.has_ended and not self._has_result:
-                raise self._left_behind()
+                raise self.left_behind()
 
     def _count(self, call: Call, origin: Origin) -> Slot:
         if self._varies:
@@ -192,7 +192,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         if visit.slot.cancelled:
             self.order.when_quiet(functools.partial(self._fire_timeouts, visit))
             await self.gate.wait(visit)
-            raise self._left_behind()
+            raise self.left_behind()
         if visit.call.kind is Kind.EFFECT and (reason := self._objection_to(visit)):
             self.note_change(reason)
         if self.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
@@ -287,7 +287,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         """The outcome of a step is a result, so it needs all records inside the step. It does not
         count if the step has caught the exception with which the run was ending."""
         if slot in self._cut_short:
-            raise self.suspension() if self.is_suspended else self._left_behind()
+            raise self.suspension() if self.is_suspended else self.left_behind()
         if self.gate.past.records:
             with self._lock:
                 judge = self.gate.judge_of(scope_mark(slot.scope))

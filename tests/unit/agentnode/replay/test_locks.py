@@ -293,6 +293,30 @@ async def test_a_cancelled_request_leaves_the_queue(fleet, seconds):
     assert (await fleet.states(handle), world.log) == ("COMPLETED", [])
 
 
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_branch_that_outlives_its_handler_does_not_act_without_the_lock(fleet, fails):
+    left_behind = []
+
+    async def slow() -> None:
+        await asyncio.sleep(5)
+        world.log.append((await current_context().client.locks.get("counter")).task_id)
+
+    async def branch(ctx):
+        async with ctx.lock("counter"):
+            await ctx.step(slow)
+            await ctx.step(write, 1)
+
+    async def body(ctx):
+        left_behind.append(asyncio.ensure_future(branch(ctx)))
+        await ctx.step(pause, 1)
+        if fails:
+            raise ValueError("a bug")
+
+    handle = await fleet.start(fleet.task(body, attempts=1))
+    await asyncio.gather(left_behind.pop(), return_exceptions=True)
+    assert (world.log, await fleet.holder()) == ([handle.task_id], None)
+
+
 async def test_a_restart_releases_it(fleet):
     async def body(ctx, count):
         if count:
