@@ -58,6 +58,9 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
         "langgraph.types:interrupt": _uses("conf", "idx", "value", "resume"),
     },
     "pydantic-ai": {
+        "pydantic_ai:Agent.__init__": _uses(
+            "_instructions", "_system_prompts", "_output_validators"
+        ),
         "pydantic_ai:Agent._prepare_run": _uses(
             "instructions",
             "deferred_tool_results",
@@ -72,6 +75,7 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
             "_function_tool_default_failure_handled"
         ),
     },
+    "dask": {"distributed.deploy:Cluster.adapt": _uses("_adaptive")},
     "a2a": {
         "a2a.server.cluster:TaskVersion.__init__": _uses("_value"),
         "a2a.server.request_handlers:DefaultRequestHandler.__init__": _uses(

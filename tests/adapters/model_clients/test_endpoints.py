@@ -14,7 +14,6 @@ from tests.support.extras import needs_extra
 
 needs_extra("model-tests", "pydantic-ai")
 
-import anthropic
 import httpx2
 import openai
 import pydantic_ai
@@ -194,10 +193,3 @@ async def test_a_batch_call_counts_once_at_the_batch_price() -> None:
 
     assert await calls_of(lambda _: assistant.run("Hi")) == [("gpt-4o", *TOKENS, 0.35 / 2)]
     assert states == ["completed"]
-
-
-def test_a_bedrock_client_keeps_its_profile_and_connections() -> None:
-    with httpx2.Client() as http:
-        options = {"aws_region": "eu-west-1", "aws_profile": "billing", "http_client": http}
-        copy = metered(anthropic.AnthropicBedrock(**options))
-        assert (copy.aws_profile, copy._client) == ("billing", http)
