@@ -80,7 +80,7 @@ def test_workflows():
 
         return flow.definition.digest
 
-    assert digest(MINUTE, 0.05) == digest(60_000, 50) != digest(60_000, 5)
+    assert digest(MINUTE, 0.05) == digest(60_000, 50) != digest(60_000, 51)
 
 
 def test_the_workflow_builder():
