@@ -16,6 +16,8 @@ to a later one.
 Scheduling: no more is in use than limits, workers and keys allow, and what counts as in use is what
 running tasks have (`chaos.sim.admission`).
 
+Locks of runs: see `chaos.sim.run_locks`.
+
 Members and time: a committed membership differs from the one before by one member. Cluster time
 never runs faster than the fastest clock, so no lease is shortened. No fencing token is given out
 twice.
@@ -36,6 +38,7 @@ from chaos.sim.admission import Admission
 from chaos.sim.nodes.base import Entry, SimNode
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.plan import MAX_RATE
+from chaos.sim.run_locks import LockChecks
 from chaos.sim.workloads.rules import Revocations
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Applied
@@ -78,6 +81,7 @@ class Invariants:
         self.highest_applied = 0
         self.machine = build.machine()  # has applied the entries in `applied`
         self._admission = Admission()
+        self._locks = LockChecks()
         self._revocations = Revocations()
         self._marks: Marks | None = None  # of the state when it was last checked
         self._stamped: dict[bytes, float] = {}  # entry -> time of its creation
@@ -220,7 +224,7 @@ class Invariants:
         commands = [request.command for request in batch.requests]
         wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
         wrong = wrong or self._admission.check(self.machine.state, commands)
-        if wrong is not None:
+        if wrong := wrong or self._locks.check(self.machine, commands):
             raise Violation(f"after entry {index}, {wrong}")
         if index % CHECK_EVERY == 0:
             self._check_core()

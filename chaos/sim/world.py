@@ -34,6 +34,7 @@ from chaos.sim.workloads.half_open import HalfOpenClient
 from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
 from chaos.sim.workloads.operators import OperatorClient, check_operators
 from chaos.sim.workloads.rules import Warden
+from chaos.sim.workloads.run_locks import RunLocksClient
 from chaos.sim.workloads.schedules import Deployers
 from chaos.sim.workloads.topics import TopicsClient, check_topic
 from chaos.sim.workloads.watches import KeyClients
@@ -52,6 +53,7 @@ _CLIENTS: dict[str, tuple[type[SimClient], int]] = {  # with the feature level t
     "mailboxes": (MailboxClient, 8),
     "operators": (OperatorClient, 9),
     "quiet": (QuietClient, 0),
+    "run-locks": (RunLocksClient, 11),
     "topics": (TopicsClient, 8),
 }
 

@@ -1,0 +1,202 @@
+"""The checks of `ctx.lock`, made after every log entry. A *block* is one `ctx.lock` of one task.
+
+They judge the holders and queues of locks by the log's commands and the tasks' journals:
+
+- An exclusive holder is alone, and the tokens of a lock increase, also with each claim of a run.
+- A block loses its lock only through its exit, an operator, a restore, or the end or restart of its
+  run. It never gets it back after a holder that it would have excluded.
+- No waiter is forgotten: a suspended run is in the queues that it waits for, the head of a queue
+  does not wait for a free lock, and no deadlock remains."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from coord.core.base.names import Name
+from coord.core.journal.queries import journal_of
+from coord.core.journal.state import EntryState
+from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, block_in, number_in
+from coord.core.locks.commands import ReleaseLock
+from coord.core.locks.state import PLAIN, Lock, Waiter, kind_of
+from coord.core.machine import Machine
+from coord.core.run_locks.commands import ExitLock
+from coord.core.state import State
+from coord.core.tasks.commands.reports import ReleaseTasks
+from coord.core.tasks.commands.submit import RetryTask
+from coord.core.tasks.family import TASK_SIGNAL, child_in_signal
+from coord.core.tasks.records import serial_of
+from coord.core.tasks.states import CLAIMED, SUSPENDED
+
+GRANTED: Final = "fencing_token"
+REFUSED: Final = "refused"
+
+
+@dataclass(slots=True)
+class OpenBlock:
+    """A request in a journal that has no release yet. `answer` is empty while it waits."""
+
+    name: str
+    answer: dict[str, Any]
+
+
+def open_blocks(state: State, serial: int) -> dict[int, OpenBlock]:
+    """Return what the journal of a task says about its blocks, by their numbers."""
+    blocks: dict[int, OpenBlock] = {}
+    for entry in journal_of(state).entries.of(serial):
+        number = number_in(entry.signal)
+        answer = json.loads(entry.outcome) if number and entry.outcome else {}  # type: ignore[arg-type]
+        if entry.state == EntryState.STEP and number:
+            blocks[number] = OpenBlock(json.loads(entry.detail)["lock"], answer)
+        elif answer and number in blocks:
+            blocks[number].answer = answer
+        elif entry.detail.startswith('{"unlock"'):
+            blocks.pop(json.loads(entry.detail)["unlock"], None)
+    return blocks
+
+
+@dataclass(frozen=True, slots=True)
+class _Grant:
+    name: Name
+    block: BlockId | None  # None for a session
+    shared: bool
+
+
+class LockChecks:
+    """The checks for one log."""
+
+    def __init__(self) -> None:
+        self._grants: dict[int, _Grant] = {}  # by token
+        self._highest: dict[Name, int] = {}
+        self._lost: set[_Grant] = set()  # by blocks whose tasks may have read under them
+        self._overtaken: set[_Grant] = set()
+
+    def check(self, machine: Machine, commands: Sequence[Any], *, restores: bool = False) -> str:
+        """Return what is wrong after an entry with these commands, or ""."""
+        state = machine.state
+        if not self._highest and not state.lock_tables.blocks.rows.size:
+            return ""
+        wrong = [*self._changes(state, commands, restores), *self._holders(state)]
+        if not machine.has_chores and not state.ctx.restoring:
+            wrong += [*self._of_ended_tasks(state), *_forgotten(state)]
+        return wrong[0] if wrong else ""
+
+    def _changes(self, state: State, commands: Sequence[Any], restores: bool) -> Iterator[str]:
+        before = self._grants
+        now = self._grants = {one.token: _grant(one) for one in _held(state)}
+        for grant in [one for one in before.values() if one not in now.values()]:
+            if grant.block is None:
+                continue
+            if not restores and not _may_end(state, grant, commands):
+                yield f"block {grant.block} lost lock {grant.name[1]} before its end"
+            if _was_told(state, grant.block):
+                self._lost.add(grant)
+        if restores:
+            self._overtaken |= self._lost
+        for token in sorted(now.keys() - before.keys()):
+            grant = now[token]
+            if token <= self._highest.get(grant.name, 0):
+                yield f"the tokens of lock {grant.name[1]} fall to {token}"
+            if grant in self._overtaken:
+                yield f"block {grant.block} got lock {grant.name[1]} back after another holder"
+            self._highest[grant.name] = token
+            self._lost.discard(grant)
+            self._overtaken |= {one for one in self._lost if _excludes(one, grant)}
+        self._lost -= self._overtaken
+
+    def _holders(self, state: State) -> Iterator[str]:
+        for token, grant in self._grants.items():
+            if any(at != token and _excludes(grant, one) for at, one in self._grants.items()):
+                yield f"lock {grant.name[1]} has holders that exclude each other"
+            task = None if grant.block is None else state.tasks.get(grant.block[0])
+            if task is not None and task.state is CLAIMED and token < task.token:
+                yield f"the claim of {task.task_id} did not renew its token of {grant.name[1]}"
+
+    def _of_ended_tasks(self, state: State) -> Iterator[str]:
+        for grant in self._grants.values():
+            task = None if grant.block is None else state.tasks.get(grant.block[0])
+            if grant.block is not None and (task is None or task.finished):
+                yield f"block {grant.block} holds lock {grant.name[1]} after the end of its task"
+
+
+def _held(state: State) -> list[Lock]:
+    tables = state.lock_tables
+    found = [*tables.locks.values(), *tables.shares.values()]
+    return [one for one in found if kind_of(one.name) == PLAIN]
+
+
+def _grant(one: Lock | Waiter) -> _Grant:
+    name = one.name if isinstance(one, Lock) else one.lock
+    return _Grant(name, None if one.session_id else block_in(one.holder), one.permits > 0)
+
+
+def _excludes(one: _Grant, other: _Grant) -> bool:
+    return one.name == other.name and not (one.shared and other.shared)
+
+
+def _was_told(state: State, at: BlockId) -> bool:
+    block = open_blocks(state, at[0]).get(at[1]) if at[0] in state.tasks else None
+    return block is not None and GRANTED in block.answer
+
+
+def _may_end(state: State, grant: _Grant, commands: Sequence[Any]) -> bool:
+    """A task that was retried in this entry had ended before."""
+    assert grant.block is not None
+    serial, number = grant.block
+    task = state.tasks.get(serial)
+    return (
+        task is None
+        or task.finished
+        or any(
+            (isinstance(one, ExitLock) and one.block == number)
+            or (isinstance(one, ReleaseLock) and one.name == grant.name[1])
+            or (isinstance(one, RetryTask) and serial_of(one.task_id) == serial)
+            or (isinstance(one, ReleaseTasks) and _restarts(one, task.task_id))
+            for one in commands
+        )
+    )
+
+
+def _restarts(command: ReleaseTasks, task_id: str) -> bool:
+    return any(one.task_id == task_id and one.restart is not None for one in command.items)
+
+
+def _forgotten(state: State) -> Iterator[str]:
+    holders = [_grant(one) for one in _held(state)]
+    queue = [one for one in state.lock_tables.waiters.values() if kind_of(one.lock) == PLAIN]
+    heads = {one.lock: _grant(one) for one in reversed(queue)}
+    for name, head in heads.items():
+        if not any(_excludes(head, one) for one in holders):
+            yield f"the first waiter of lock {name[1]} waits although it could have it"
+    # For each wait for a lock, the tasks that it depends on. One with a time limit has none.
+    blockers: dict[BlockId | None, set[int]] = {}
+    for waiter in queue:
+        grant = _grant(waiter)
+        ahead = [one for one in holders if _excludes(one, grant)]
+        blockers[grant.block] = set()
+        if not waiter.leaves_at_ms:
+            blockers[grant.block] = {one.block[0] for one in ahead if one.block}
+            holders.append(grant)
+    waits: dict[int, list[set[int]]] = {}
+    for task in state.tasks.values():
+        if task.state is not SUSPENDED or task.wait is None or task.wait.ends_at_ms:
+            continue
+        waits[task.serial] = []
+        for signal in task.wait.names:
+            at = task.serial, number_in(signal)
+            if signal.startswith(LOCK_SIGNAL) and at not in blockers:
+                yield f"{task.task_id} waits for {signal}, but is in no queue"
+            child = {serial_of(child_in_signal(signal))} if signal.startswith(TASK_SIGNAL) else None
+            waits[task.serial].append(child or blockers.get(at, set()))
+    if stuck := _deadlocked(waits):
+        yield f"the deadlock of the tasks {stuck} was not broken"
+
+
+def _deadlocked(waits: dict[int, list[set[int]]]) -> list[int]:
+    """Return the largest set of tasks in which every wait depends on a task of the set."""
+    stuck = set(waits)
+    while free := {one for one in stuck if not all(wait & stuck for wait in waits[one])}:
+        stuck -= free
+    return sorted(stuck)
