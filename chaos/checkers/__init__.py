@@ -17,6 +17,7 @@ from chaos.checkers.result import Checker
 from chaos.checkers.schedules import check_schedules
 from chaos.checkers.sets import check_sets
 from chaos.checkers.topics import check_topics
+from chaos.checkers.transfers import check_transfers
 from chaos.checkers.watches import check_key_leases, check_watches
 from chaos.checkers.workflows import check_workflows
 
@@ -37,5 +38,6 @@ CHECKERS: dict[str, Checker] = {
     "schedules": check_schedules,
     "agents": check_agents,
     "journal": check_journal,
+    "transfers": check_transfers,
     "workflows": check_workflows,
 }

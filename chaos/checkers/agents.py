@@ -70,6 +70,6 @@ def _wrong_end(task: Mapping[str, Any]) -> Iterator[str]:
         yield f"{name} was not done in time after the heal, but is {task['state']}"
     elif result["task_id"] != name:
         yield f"{name} has the result of {result['task_id']}"
-    elif result["attempt"] != task["attempt"]:
+    elif result["attempt"] not in (None, task["attempt"]):
         made_by = f"attempt {result['attempt']}"
         yield f"{name} has the result of {made_by}, but {task['attempt']} had been handed out"

@@ -24,6 +24,7 @@ WORKLOADS: Final = {
     "limits": "No more tasks run at once than limits, keys and workers allow; all is given back.",
     "agents": "The same with real agent processes, which are killed and stopped as well.",
     "journal": "No recorded step runs again, and no effect happens twice.",
+    "transfers": "A run keeps its locks until its block ends, so no transfer of money is lost.",
     "workflows": "Each node runs once and in its turn, and every workflow ends as it should.",
 }
 PROMISES: Final = {

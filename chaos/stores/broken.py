@@ -223,6 +223,15 @@ class ForgetsSteps(MemoryStore):
 
 
 @dataclass(slots=True)
+class ReleasesLocksEarly(MemoryStore):
+    """A store in which the locks of a run end when it asks for an approval."""
+
+    def decision(self, task_id: str, name: str) -> bool | None:
+        self.run_locks = {lock: one for lock, one in self.run_locks.items() if one != task_id}
+        return MemoryStore.decision(self, task_id, name)
+
+
+@dataclass(slots=True)
 class OpensEarly(MemoryStore):
     """A store that opens a node as soon as one of its edges holds, whatever its join says."""
 
@@ -356,6 +365,7 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "grants too much": (GrantsTooMuch, ("limits",)),
     "forgets effects": (ForgetsEffects, ("journal",)),
     "forgets steps": (ForgetsSteps, ("journal",)),
+    "releases locks early": (ReleasesLocksEarly, ("transfers",)),
     "opens joins early": (OpensEarly, ("workflows",)),
     "opens no joins": (OpensNoJoins, ("workflows",)),
     "ends nodes twice": (EndsTwice, ("workflows",)),

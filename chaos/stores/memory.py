@@ -84,6 +84,13 @@ class StoredTask:
     session_id: int = 0  # of its last claim
 
 
+@dataclass(slots=True)
+class StoredApproval:
+    task_id: str
+    name: str
+    approved: bool | None = None
+
+
 Place = tuple[str, str]
 """A task, and the key of a step or an effect in its journal."""
 
@@ -103,6 +110,8 @@ class MemoryStore:
     sessions: dict[int, StoredSession] = field(default_factory=dict)
     steps: dict[Place, str] = field(default_factory=dict)  # outcomes
     effects: dict[Place, str | None] = field(default_factory=dict)  # None: nobody knows
+    run_locks: dict[str, str] = field(default_factory=dict)  # the task that holds each
+    approvals: dict[Place, StoredApproval] = field(default_factory=dict)
     flows: dict[str, StoredFlow] = field(default_factory=dict)
     schedules: MemorySchedules = field(default_factory=MemorySchedules)
     room: ThingSizes = field(default_factory=ThingSizes)
@@ -282,6 +291,21 @@ class MemoryStore:
         self.effects[place] = None
         return True
 
+    # Locks and approvals of runs
+
+    def enter(self, name: str, task_id: str, token: int) -> int:
+        """Return a new token of the lock, or 0 if another task holds it."""
+        self.current(task_id, token)
+        return self.new_token() if self.run_locks.setdefault(name, task_id) == task_id else 0
+
+    def exit(self, name: str, task_id: str, token: int) -> None:
+        self.current(task_id, token)
+        self.run_locks.pop(name, None)
+
+    def decision(self, task_id: str, name: str) -> bool | None:
+        """Request an approval, and return its decision if there is one."""
+        return self.approvals.setdefault((task_id, name), StoredApproval(task_id, name)).approved
+
     # Workflows
 
     def start_flow(self, flow: StoredFlow) -> bool:
@@ -406,6 +430,15 @@ class MemoryTasks:
         needs = StoredNeeds(limits or {}, resources or {}, concurrency_key, concurrency_limit)
         task, existed = self._store.submit(payload, needs)
         return SubmittedTask(task.task_id, self._store.last_revision, existed)
+
+    async def approvals(self) -> builtins.list[StoredApproval]:
+        await asyncio.sleep(LATENCY_S)
+        return [one for one in self._store.approvals.values() if one.approved is None]
+
+    async def decide(self, task_id: str, name: str, *, approve: bool) -> int:
+        await asyncio.sleep(LATENCY_S)
+        self._store.approvals[task_id, name].approved = approve
+        return self._store.next_revision()
 
     async def claim(
         self,

@@ -126,7 +126,19 @@ class TopicsPort(Protocol):
     async def get(self, topic: str) -> TopicInfo: ...
 
 
+class ApprovalView(Protocol):
+    @property
+    def task_id(self) -> str: ...
+
+    @property
+    def name(self) -> str: ...
+
+
 class TasksPort(Protocol):
+    async def approvals(self) -> Sequence[ApprovalView]: ...
+
+    async def decide(self, task_id: str, name: str, *, approve: bool) -> int: ...
+
     async def submit(
         self,
         queue: str,

@@ -1,8 +1,8 @@
 """Real `agentnode` processes, for workloads and nemeses that involve agents.
 
 Most agents run a short command for each task. The result is the task as the agent received it,
-which identifies the attempt that produced it. Others run a handler with steps and side effects, or
-workflow tasks.
+which identifies the attempt that produced it. Others run a handler with steps and side effects or
+with locks, or workflow tasks.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from coord.localcluster.processes import (
 
 QUEUE = "chaos-agents"
 JOURNAL_QUEUE = "chaos-journal"
+TRANSFER_QUEUE = "chaos-transfers"
 WORKFLOW_QUEUE = "chaos-workflows"
 LEASE_MS = 1_500
 SCRIPT = 'task=$(cat) && sleep 0.1 && printf "%s" "$task"'
@@ -34,6 +35,7 @@ SCRIPT = 'task=$(cat) && sleep 0.1 && printf "%s" "$task"'
 SERVICES = {
     "agents": (QUEUE, ["exec"], ["--", shutil.which("sh") or "/bin/sh", "-c", SCRIPT]),
     "journal": (JOURNAL_QUEUE, ["run", "chaos.handlers.journal:registry"], []),
+    "transfers": (TRANSFER_QUEUE, ["run", "chaos.handlers.transfers:agent"], []),
     "workflows": (WORKFLOW_QUEUE, ["run", "chaos.handlers.workflows:agent"], []),
 }
 

@@ -16,6 +16,7 @@ from chaos.workloads.schedules import SchedulesWorkload
 from chaos.workloads.sets import SetWorkload
 from chaos.workloads.tasks import TasksWorkload
 from chaos.workloads.topics import TopicsWorkload
+from chaos.workloads.transfers import TransfersWorkload
 from chaos.workloads.watches import KeyLeasesWorkload, WatchesWorkload
 from chaos.workloads.workflows import WorkflowsWorkload
 
@@ -39,6 +40,7 @@ WORKLOADS: dict[str, type[Workload]] = {
         SchedulesWorkload,
         AgentsWorkload,
         JournalWorkload,
+        TransfersWorkload,
         WorkflowsWorkload,
     )
 }

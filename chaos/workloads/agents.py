@@ -21,7 +21,7 @@ from coord.client import NotFoundError, Task, TaskState
 
 MAX_ATTEMPTS = 50
 LIST_LIMIT = 1_000_000
-OPEN_STATES = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED)
+OPEN_STATES = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED, TaskState.SUSPENDED)
 
 
 class AgentsWorkload(Workload):

@@ -17,6 +17,7 @@ EXEMPT = {
     "agentnode.worker.load.meter": "/proc and /sys",
     "agentnode.worker.orphans": "/proc",
     "chaos.about": "/proc",
+    "chaos.handlers.transfers": "its own ledger",
     "chaos.histories.lateness": "/proc",
     "coord.embedded.directory": "opens a directory and a lock, and reads neither",
     "coord.embedded.sockets": "opens a directory",

@@ -18,6 +18,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         ":",
         _CORE,
     ),
+    mutant(
+        "claim-releases-the-lock-of-its-run",
+        "coord/core/locks/of_runs.py",
+        "            regrant(ctx, tables, lock)\n        elif",
+        "            release(ctx, tables, lock)\n        elif",
+        "tests/unit/chaos/test_transfers.py",
+    ),
     mutant("writer-ignores-readers", _TRANSITIONS, "return not used", "return True", _CORE),
     mutant(
         "semaphore-ignores-the-new-permits",
