@@ -10,6 +10,8 @@ from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 
 _POSITIONS = {name: position for position, name in enumerate(PARTS)}
 _MOST_FEATURES = 6
+# These features get cases of their own, at the end, which only --long runs in full.
+LONG_FEATURES = frozenset({"lock"})
 # A cache hit would skip the write. The default rules warn about that, and a strict run stops.
 IMPOSSIBLE_TRIPLES = [
     {"strict", cache, write} for cache in ("cache", "hit") for write in ("effect", "transaction")
@@ -48,7 +50,7 @@ def covering(size: int) -> list[str]:
     """Start each case with a missing combination, and greedily add the parts that cover most.
     Every second case is strict, if its first parts allow that."""
     wanted = [one for one in itertools.combinations(PARTS, size) if is_possible(one)]
-    wanted.sort(key=lambda one: sum(name in FEATURES for name in one))
+    wanted.sort(key=lambda one: (not LONG_FEATURES.isdisjoint(one), len(FEATURES.keys() & one)))
     missing, cases = set(wanted), []
     for seed in wanted:
         if seed in missing:
@@ -73,6 +75,7 @@ def _completed(seed: tuple[str, ...], more: list[str], missing: set[tuple[str, .
     for kind in ORIGINS, EVENTS:
         if kind.keys().isdisjoint(names):
             names.append(best(kind))
-    while len(names) < _MOST_FEATURES + 2 and gain(feature := best(FEATURES)) > gain():
+    others = [one for one in FEATURES if one not in LONG_FEATURES]
+    while len(names) < _MOST_FEATURES + 2 and gain(feature := best(others)) > gain():
         names.append(feature)
     return names

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.combination.cases import covering, in_order, is_possible
+from tests.combination.cases import LONG_FEATURES, covering, in_order, is_possible
 from tests.combination.catalog import ORIGINS
 from tests.combination.verdict import judge
 
@@ -19,7 +19,16 @@ REGRESSIONS = [
     "mailbox+rate+rename",
 ]
 PAIRS = [
-    pytest.param(case, marks=pytest.mark.slow) for case in covering(2) if case not in REGRESSIONS
+    pytest.param(
+        case,
+        marks=[pytest.mark.slow] + [pytest.mark.long] * bool(LONG_FEATURES & {*case.split("+")}),
+    )
+    for case in covering(2)
+    if case not in REGRESSIONS
+]
+PAIRS += [
+    pytest.param(case, marks=pytest.mark.slow)
+    for case in ("submit+approval+lock+strict+deploy", "child+lock+middleware+restore")
 ]
 SWITCHED = [set(case.split("+")) ^ {"strict"} for case in REGRESSIONS + covering(2)]
 
@@ -64,6 +73,8 @@ def test_triples(origin):
         "mailbox+transaction+middleware+restore",
         "child+budget+effect+retrying+strict+crash",
         "subscriber+ordered+retrying+strict+transaction+rename",
+        "submit+lock+strict+deploy",
+        "child+approval+lock+restore",
     ],
 )
 async def test_a_thousand_runs_in_flight(case):

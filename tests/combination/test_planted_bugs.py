@@ -175,6 +175,11 @@ BUGS = {
         "agentnode.replay.retries.aside_key",
         lambda original, *args: original(*args) + uuid4().hex,  # a replay finds no earlier try
     ),
+    "a_lock_protects_its_block": (
+        "submit+lock+crash",
+        "agentnode.handler.locks.enter_lock",
+        lambda original, *args, **options: original(*args, **options | {"shared": True}),
+    ),
     "a_changed_priority_applies": (
         "submit+key+priority+crash",
         "coord.client.tasks.tasks.Tasks.set_priority",

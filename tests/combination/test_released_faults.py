@@ -29,6 +29,7 @@ NEWER_FEATURES = (
     "debounce",
     "events",
     "inputs",
+    "lock",
     "middleware",
     "notebook",
     "priority",

@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 
-from coord.client import BulkAction, TaskFilter
+from coord.client import BulkAction, CoordError, TaskFilter
 from tests.combination.parts import Event
 from tests.combination.world import QUEUE, Order
 
@@ -22,7 +22,12 @@ class Fork(Event):
         if origin.payload(other := Order(source.order.tenant, "pie")):
             forks.insert(0, (points[1], other))
         for point, order in forks:
-            root = await trial.insist(partial(origin.fork, source, point, order))
+            try:
+                root = await trial.insist(partial(origin.fork, source, point, order))
+            except CoordError as error:
+                if trial.has("lock") and "ctx.lock" in str(error):
+                    continue  # the point is inside a block
+                raise
             fork = trial.add_run(order, root=root, source=source)
             trial.note(f"{fork} is a fork at {point}")
             if order != source.order and trial.has("strict") and not trial.has("node"):

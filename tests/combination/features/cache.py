@@ -11,7 +11,7 @@ class Cache(Feature):
     disabled_by = {
         **dict.fromkeys(("approval", "events"), "each run needs its own decision"),
         **dict.fromkeys(
-            ("batch", "board", "commit", "request", "send"), "a hit would omit the write"
+            ("batch", "board", "commit", "lock", "request", "send"), "a hit would omit the write"
         ),
         "debounce": "a delayed task always runs",
         "restarted": "the result belongs to other arguments",

@@ -35,6 +35,7 @@ class Hedge(Child):
         "approval": "a hedged task may not ask, because each copy would",
         "board": "a hedged task may not write to a board",
         "effect": "a hedged task may not call ctx.once",
+        "lock": "a hedged task may not call ctx.lock",
         "transaction": "a hedged task may not make a transaction",
         "request": "a hedged task may not receive, not even a reply",
     }

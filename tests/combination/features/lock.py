@@ -1,0 +1,55 @@
+"""A counter for each tenant, which runs read and write under `ctx.lock`."""
+
+import asyncio
+from collections import defaultdict
+from typing import NamedTuple
+
+from tests.combination.parts import Feature, left_out
+from tests.combination.world import QUEUE
+
+
+class _Write(NamedTuple):
+    task_id: str
+    value: int
+    token: int
+
+
+class Lock(Feature):
+    """A block lasts long enough that events find one run in it, and another waiting for it. An
+    operator reruns the blocks that have lost their locks."""
+
+    name = "lock"
+    block_ms = 80_000
+
+    async def prepare(self):
+        self.writes = defaultdict(list)  # by tenant
+
+    async def accompany(self):
+        if self.trial.has("restore", "revive"):
+            await self.trial.until(5)
+            self.trial.cleanup.callback(asyncio.create_task(self.rerun_parked()).cancel)
+
+    async def rerun_parked(self):
+        while True:
+            await asyncio.sleep(150)
+            for task in await self.client.tasks.list(QUEUE, limit=100_000):
+                if "no longer holds lock" in task.parked:
+                    await self.client.tasks.resolve(task.task_id, rerun=True)
+
+    async def between_calls(self, ctx, program, answer):
+        feature, tenant = left_out(self), answer.order.tenant
+
+        async def read_counter(tenant: str) -> int:
+            writes = feature().writes[tenant]
+            return writes[-1].value if writes else 0
+
+        async def write_counter(tenant: str, value: int, grant) -> None:
+            feature().writes[tenant].append(_Write(ctx.task_id, value, grant.fencing_token))
+
+        async with ctx.lock(f"counter/{tenant}") as grant:
+            value = await ctx.step(read_counter, tenant)
+            await ctx.sleep(self.block_ms)
+            await ctx.step(write_counter, tenant, value + 1, grant)
+
+    async def took_effect(self):
+        return any(len(writes) > 1 for writes in self.writes.values())
