@@ -305,6 +305,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.node.codec"),
     "bench.profiling.bytes_per_object": ("coord.core", "coord.storage.values"),
+    "bench.profiling.lock_queue": ("agentnode", "coord.testing"),
     "bench.profiling.metering": (
         "agentnode",
         "coord.client",
