@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterator
 from typing import Final, NamedTuple
 
 from agentnode.errors import ReplayError
@@ -97,10 +97,11 @@ class Raised:
             return None
         return failures.lost_type(escaped)
 
-    async def retry_children(self, escaped: BaseException | None) -> bool:
-        """Return whether the handler has failed because of a child that runs again after all."""
+    async def retry_children(self, escaped: BaseException | None, final: Container[str]) -> bool:
+        """Return whether the handler has failed because of a child that runs again after all. The
+        failures under the `final` keys stay."""
         retried = False
-        for child in [child_in(one.key) for one in self._causes(escaped)]:
+        for child in [child_in(one.key) for one in self._causes(escaped) if one.key not in final]:
             if child not in self.acted_on and (retry := self.child_retries.pop(child, None)):
                 with contextlib.suppress(Exception):  # the attempt then fails as usual
                     retried |= await retry()

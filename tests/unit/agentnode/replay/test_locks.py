@@ -267,6 +267,26 @@ async def test_a_failure_that_was_caught_inside_a_released_block_is_not_repeated
     assert world.log == ["read", "outside"]
 
 
+async def test_a_child_that_failed_in_a_released_block_is_not_retried(fleet):
+    async def store(ctx, value):
+        await ctx.step(write, value)
+
+    child = fleet.task(store, name="child", attempts=1)
+
+    async def body(ctx):
+        try:
+            async with ctx.lock("counter"):
+                await ctx.call(child, await ctx.step(read) + 1)
+        finally:
+            await ctx.step(act, "report")
+
+    world.outages["write"] = 1
+    handle = await fleet.start(fleet.task(body, attempts=1))
+    await fleet.tasks.retry(handle.task_id)
+    await fleet.run()
+    assert (await fleet.states(handle), world.log) == ("DEAD", ["read", "report"])
+
+
 async def test_a_failed_branch_does_not_hold_up_its_sibling(fleet):
     async def body(ctx):
         found = await asyncio.gather(add(ctx), add(ctx), return_exceptions=True)
