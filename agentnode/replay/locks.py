@@ -10,11 +10,11 @@ import asyncio
 import contextlib
 import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from agentnode.base.ports import CoordError, JournalEntry
 from agentnode.base.services import exposed
@@ -41,17 +41,31 @@ _RERUN: Final = (
 _FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
 
 
+def _current_task() -> asyncio.Task[Any] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # a thread without an event loop
+        return None
+
+
 @dataclass(slots=True, eq=False)
 class Block:
     """One `ctx.lock`, from its request until it has ended."""
 
     name: str
     thread: int = field(default_factory=threading.get_ident)
+    task: asyncio.Task[Any] | None = field(default_factory=_current_task)  # it enters the block
+    is_left_by_task: bool = False  # rather than by another, as for an abandoned generator
     request: JournalEntry | None = None  # once the cluster has recorded it
     number: int = 0  # what the cluster knows it by
     is_entered: bool = False
     has_ended: threading.Event = field(default_factory=threading.Event)
     failures: list[Slot] = field(default_factory=list)  # of the calls inside it
+
+    @property
+    def is_passed_on(self) -> bool:
+        """True if a helper task has entered it for another, as with an `AsyncExitStack`."""
+        return self.task is not None and self.task.done()
 
 
 _around: ContextVar[tuple[Block, ...]] = ContextVar("locks", default=())
@@ -106,6 +120,7 @@ class Locks:
     def end(self, block: Block) -> None:
         """Note that the handler has left a block. `release` must follow."""
         block.has_ended.set()
+        block.is_left_by_task = block.task is _current_task()
         self._open.pop(block, None)
         _around.set(tuple(one for one in _around.get() if one is not block))
 
@@ -115,9 +130,9 @@ class Locks:
 
     def _around(self) -> list[Block]:
         """The threads of a pool do not inherit context variables, so they count as inside the
-        blocks of the handler's own thread."""
+        blocks of the handler's own thread. All code counts as inside a block that was passed on."""
         own, handler = _around.get(), self._run.branches.thread
-        return [one for one in [*self._open] if one in own or one.thread == handler]
+        return [one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on]
 
     # ---- new calls
 
@@ -160,7 +175,8 @@ class Locks:
             waited_s += pause_s
 
     async def before_call(self, origin: Origin, obstacle: Block | None) -> None:
-        """Park the run, or release the locks that have waited for its next call."""
+        """Park the run, or release the locks that have waited for its next call. A branch that was
+        started inside such a block still needs its lock."""
         if obstacle is not None and (request := obstacle.request) is not None:
             reason = (_LOST + (_RERUN if self._run.parks_on_change else _FORK)).format(
                 name=obstacle.name,
@@ -170,7 +186,7 @@ class Locks:
             )
             await self._run.refuse(origin, reason, request)
         if self._run.error is None:
-            self.release_deferred()
+            self.release_deferred([one for one in _around.get() if one.is_left_by_task])
         await self.released()
 
     @property
@@ -190,10 +206,11 @@ class Locks:
         else:
             self._release(block)
 
-    def release_deferred(self) -> None:
-        blocks, self._deferred = self._deferred, []
+    def release_deferred(self, kept: Container[Block] = ()) -> None:
+        blocks, self._deferred = self._deferred, [one for one in self._deferred if one in kept]
         for block in blocks:
-            self._release(block)
+            if block not in kept:
+                self._release(block)
 
     async def before_waiting(self, *, suspends: bool) -> bool:
         """Release what would hold up another branch, or stay locked during a suspension. That

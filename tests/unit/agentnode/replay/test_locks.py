@@ -287,6 +287,24 @@ async def test_a_child_that_failed_in_a_released_block_is_not_retried(fleet):
     assert (await fleet.states(handle), world.log) == ("DEAD", ["read", "report"])
 
 
+async def test_a_branch_inside_a_failed_block_does_not_release_it(fleet):
+    async def slow_add(ctx):
+        value = await ctx.step(read)
+        await ctx.step(pause, 1)
+        await ctx.step(write, value + 1)
+
+    async def body(ctx):
+        try:
+            async with ctx.lock("counter"):
+                await asyncio.gather(slow_add(ctx), ctx.step(act, "mail"))
+        finally:
+            await asyncio.sleep(3)  # as when a connection is closed
+
+    world.outages["mail"] = 1
+    handles = await fleet.start(fleet.task(body), None, None)
+    assert (await fleet.states(*handles), world.value) == ("COMPLETED COMPLETED", 2)
+
+
 async def test_a_failed_branch_does_not_hold_up_its_sibling(fleet):
     async def body(ctx):
         found = await asyncio.gather(add(ctx), add(ctx), return_exceptions=True)
@@ -547,6 +565,22 @@ async def test_a_retry_from_a_step_of_a_released_block_parks(fleet, in_pool, mon
     await fleet.tasks.retry(handle.task_id, from_entry=number)
     await fleet.run()
     assert "no longer holds lock 'counter'" in await fleet.why(handle)
+    assert world.log == ["read", "write"]
+
+
+async def test_so_does_one_from_a_block_that_a_helper_task_has_entered(fleet):
+    async def body(ctx):
+        async with contextlib.AsyncExitStack() as stack:
+            await asyncio.gather(*[stack.enter_async_context(ctx.lock(one)) for one in "ab"])
+            await ctx.step(write, await ctx.step(read) + 1)
+        raise ValueError("a bug")
+
+    handle = await fleet.start(fleet.task(body, attempts=1))
+    entries = await fleet.cluster.client.journal.read(handle.task_id)
+    number = next(one.number for one in entries if one.key.startswith("write:"))
+    await fleet.tasks.retry(handle.task_id, from_entry=number)
+    await fleet.run()
+    assert "no longer holds lock 'a'" in await fleet.why(handle)
     assert world.log == ["read", "write"]
 
 
