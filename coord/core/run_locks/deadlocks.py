@@ -70,6 +70,8 @@ class Search:
             assert link is not None
             path[serial], serial = link, link.blocker
         cycle = list(path.values())[list(path).index(serial) :]
+        if all(one.waiter is None for one in cycle):
+            return None  # these tasks only name each other's signals, so there is no lock to refuse
         _, _, first, holder = min(
             (waiter.leaves_at_ms or _NEVER, -waiter.ticket, place, waiter.holder)
             for place, (_, _, waiter) in enumerate(cycle)

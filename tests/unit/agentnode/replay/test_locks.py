@@ -660,6 +660,14 @@ async def test_so_does_a_task_of_a_child_workflow(fleet):
     assert "deadlock: task" in await fleet.why(await fleet.start(fleet.task(body, attempts=1)))
 
 
+async def test_a_cycle_without_a_wait_for_a_lock_fails_no_run(fleet):
+    async def body(ctx):
+        async with ctx.lock("counter"):
+            await ctx.wait(f"$task:{ctx.task_id}")
+
+    assert await fleet.states(await fleet.start(fleet.task(body))) == "SUSPENDED"
+
+
 async def test_a_child_may_wait_for_a_parent_that_does_not_wait_for_it(fleet):
     child = fleet.task(add, name="child")
 
