@@ -109,12 +109,12 @@ class _LockBlock:
         while True:
             block = self._block = self._locks.begin(self._name)
             try:
-                answer = await self._ask(block)
+                entry = await self._ask(block)
             except BaseException:
                 self._exit(has_failed=True)
                 raise
-            if "refused" not in answer:
-                token = self._locks.granted(block, answer["fencing_token"])
+            if "refused" not in (answer := json.loads(entry.outcome)):
+                token = self._locks.granted(block, answer["fencing_token"], entry.number)
                 return TaskLockGrant(self._name, self._shared, _Token(self._run, token))
             self._exit(has_failed=False)
             call = Call(Kind.STEP, f"lock {block.number} refused", True, Any, _refuse, [answer])
@@ -124,16 +124,16 @@ class _LockBlock:
             else:
                 BlockingCall(self._run, call, origin, self._on_loop).step()
 
-    async def _ask(self, block: Block) -> dict[str, Any]:
+    async def _ask(self, block: Block) -> JournalEntry:
+        """Return the entry that grants or refuses the lock."""
         request = await self._request(block)
-        answer: dict[str, Any] = json.loads(request.outcome)
-        if answer:
-            return answer
+        if json.loads(request.outcome):
+            return request
         run, signals = self._run, (request.signal,)
         waiting = DurableCall(run, wait_of(signals, request.signal), run.origin()).wait(signals, {})
-        ended = await waiting if self._on_loop is None else self._on_loop(waiting)
+        ended: JournalEntry = await waiting if self._on_loop is None else self._on_loop(waiting)
         run.observed.add(ended.stored_key)
-        return dict(json.loads(ended.outcome))
+        return ended
 
     async def _request(self, block: Block) -> JournalEntry:
         run, name, origin = self._run, self._name, self._run.origin()

@@ -20,10 +20,11 @@ from agentnode.base.ports import CoordError, JournalEntry
 from agentnode.base.services import exposed
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, Kind
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
 from agentnode.replay.slots import Slot
-from coord.client.journal_types import HINT_MARK, LOST_LOCK, UNLOCKED_HINT, JournalCall
+from coord.client.journal_types import HINT_MARK, LOST_LOCK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
 from coord.client.primitives.run_locks import exit_lock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
@@ -36,7 +37,14 @@ _LOST: Final = (
 )
 _RERUN: Final = (
     "Then take the lock again and repeat the block's steps with `coord task resolve {task}"
-    " --rerun`, or cancel the task. --keep does not help"
+    " --rerun`, or cancel the task. Effects, children and transactions would keep their outcomes,"
+    " so do not rerun a block that reads through them. --keep does not help"
+)
+_OUTDATED: Final = (
+    "{call} would get the outcome of entry {entry}, which is from before its block had lock"
+    " {name!r}, so another holder may have changed what it read. If the block is new, guard it with"
+    " ctx.patched. If several threads or rounds ask for this lock, give each block and each of its"
+    " steps a different key"
 )
 _FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
 
@@ -59,6 +67,7 @@ class Block:
     request: JournalEntry | None = None  # once the cluster has recorded it
     number: int = 0  # what the cluster knows it by
     is_entered: bool = False
+    granted_at: int = 0  # the position of its grant in the journal
     has_ended: threading.Event = field(default_factory=threading.Event)
     failures: list[Slot] = field(default_factory=list)  # of the calls inside it
 
@@ -73,8 +82,8 @@ _creating: Final = threading.Lock()
 
 
 class Locks:
-    """`begin`, `end`, `obstacle`, `acting` and `note_failure` work in the thread of a block. The
-    rest belongs to the event loop."""
+    """`begin`, `end`, `outdated`, `obstacle`, `acting` and `note_failure` work in the thread of a
+    block. The rest belongs to the event loop."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -109,10 +118,10 @@ class Locks:
         if is_new:
             self.tokens.setdefault(block.number, 0)
 
-    def granted(self, block: Block, token: int) -> int:
+    def granted(self, block: Block, token: int, position: int) -> int:
         """Note that the handler enters a block, and return its token. A claim may have renewed the
         one that the journal has."""
-        block.is_entered = True
+        block.is_entered, block.granted_at = True, position
         if block.number in self.tokens:
             token = self.tokens[block.number] = max(token, self.tokens[block.number])
         return token
@@ -133,6 +142,20 @@ class Locks:
         blocks of the handler's own thread. All code counts as inside a block that was passed on."""
         own, handler = _around.get(), self._run.branches.thread
         return [one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on]
+
+    def outdated(self, call: Call, position: int) -> str:
+        """Return why a step may not replay an outcome from before the caller's grant, or "". The
+        strict rules keep that order themselves, and an operator's decision overrides it."""
+        run = self._run
+        if run.is_strict or call.kind is not Kind.STEP or call.internal:
+            return ""
+        later = [one for one in _around.get() if one.granted_at > position and one in self._open]
+        if not later or any(
+            note.number > position and note.stored_key.startswith(RESOLVED_KEY)
+            for note in run.history.notes
+        ):
+            return ""
+        return _OUTDATED.format(call=call, entry=position, name=later[0].name)
 
     # ---- new calls
 

@@ -584,6 +584,23 @@ async def test_so_does_one_from_a_block_that_a_helper_task_has_entered(fleet):
     assert world.log == ["read", "write"]
 
 
+@both_kinds
+async def test_a_block_that_was_added_does_not_replay_an_earlier_read(cluster, body):
+    async def unlocked(ctx, ask):
+        await ctx.step(read)
+        await ctx.wait("go")
+
+    world.__init__()
+    fleet = Fleet(cluster, strict=False)
+    handle = await fleet.start(fleet.task(unlocked), True)
+    await fleet.workers.stop()
+    fleet.agent, fleet.workers = Agent(on_change="rerun"), None
+    await fleet.start(fleet.task(body), False)
+    await fleet.go(handle)
+    assert "from before its block had lock 'counter'" in await fleet.why(handle)
+    assert world.log.count("write") == 1
+
+
 # ---- deadlocks
 
 
