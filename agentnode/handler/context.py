@@ -390,10 +390,15 @@ class AsyncTaskContext(BaseContext):
         return child_handles.start(self._run, self._run.origin(), kind)
 
     def lock(
-        self, name: str, shared: bool = False, wait_ms: Duration | None = None
+        self,
+        name: str,
+        shared: bool = False,
+        wait_ms: Duration | None = None,
+        *,
+        key: str | None = None,
     ) -> AbstractAsyncContextManager[TaskLockGrant]:
         """Hold a lock for the duration of an `async with` block. See `TaskContext.lock`."""
-        return AsyncLockBlock(self._run, name, shared, wait_ms)
+        return AsyncLockBlock(self._run, name, shared, wait_ms, key)
 
     @asynccontextmanager
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
@@ -809,7 +814,12 @@ class TaskContext(BaseContext):
         return child_handles.start_blocking(self._run, kind, self._on_loop)
 
     def lock(
-        self, name: str, shared: bool = False, wait_ms: Duration | None = None
+        self,
+        name: str,
+        shared: bool = False,
+        wait_ms: Duration | None = None,
+        *,
+        key: str | None = None,
     ) -> AbstractContextManager[TaskLockGrant]:
         """Hold a lock for the duration of a block: `with ctx.lock("account/7") as grant: ...`. It
         is the lock of `client.locks`, but belongs to this run, which keeps it through crashes,
@@ -820,10 +830,10 @@ class TaskContext(BaseContext):
         retried after another holder has had one, it parks instead of continuing in that block.
 
         Raises LockNotAcquiredError after `wait_ms`, where 0 does not wait, and if the run is chosen
-        to end a deadlock.
+        to end a deadlock. `key` tells apart blocks of one lock whose order may differ in a replay.
         """
         self._check_process()
-        return BlockingLockBlock(self._run, name, shared, wait_ms, self._on_loop)
+        return BlockingLockBlock(self._run, name, shared, wait_ms, key, self._on_loop)
 
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:

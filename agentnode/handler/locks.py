@@ -13,6 +13,7 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.ports import JournalEntry
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, check_retry_ms
 from agentnode.handler.child_handles import blocking
+from agentnode.handler.nondeterminism.values import thread_names
 from agentnode.replay.calls import LOCK, Call, Kind, wait_of
 from agentnode.replay.commands import command_of
 from agentnode.replay.coroutines import DurableCall
@@ -84,6 +85,7 @@ class _LockBlock:
         name: str,
         shared: bool,
         wait_ms: Duration | None,
+        key: str | None,
         on_loop: OnLoop | None = None,
     ) -> None:
         _check_cluster(run)
@@ -93,10 +95,15 @@ class _LockBlock:
             )
         if not isinstance(shared, bool):
             raise PermanentError(f"shared must be True or False, not {shared!r:.80}")
+        if not isinstance(key, str | None):
+            raise PermanentError(f"the key of a lock's block must be text, not {key!r:.80}")
         limit_ms = to_ms(wait_ms)
         is_due = type(limit_ms) in (int, float) and limit_ms is not None and limit_ms <= 0
         self._wait_ms = 0 if is_due else limit_ms and check_retry_ms("wait_ms", limit_ms)
         self._run, self._on_loop, self._name, self._shared = run, on_loop, name, shared
+        # Equal requests are interchangeable in a replay, but the blocks that they begin are not.
+        names = [key] if key is not None else [] if on_loop is None else thread_names()
+        self._identity = [name, shared, *names]
         self._locks = Locks.of(run)
         self._block: Block | None = None
 
@@ -154,7 +161,7 @@ class _LockBlock:
             self._locks.requested(block, entry, is_new=True)
             return entry
 
-        call = command_of(run, LOCK + name, [name, self._shared], None, origin)
+        call = command_of(run, LOCK + name, self._identity, None, origin)
         if self._on_loop is not None:
             entry = BlockingCall(run, call, origin, self._on_loop).command(send)
         else:

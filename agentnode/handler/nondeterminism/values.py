@@ -74,8 +74,7 @@ class RecordedValues:
     def _call_of(self, function: Callable[..., Any], origin: Origin) -> Call:
         if not self._run.is_strict:
             return _call_of(function, origin)
-        names = [one for one in _thread_arguments() if isinstance(one, str | int)]
-        return self._run.step_of(function, names, {}, None, origin.inside)
+        return self._run.step_of(function, thread_names(), {}, None, origin.inside)
 
     async def _perform(self, call: Call, origin: Origin, convert: Callable[[str], _T]) -> _T:
         if self._on_loop is None:
@@ -97,6 +96,11 @@ def _call_of(function: Callable[..., Any], origin: Origin) -> Call:
             objects.append(argument)
     bound = MethodType(function, Describer().values(objects)) if objects else function
     return step_of(bound, plain, scope=origin.inside)
+
+
+def thread_names() -> list[str | int]:
+    """Return the strings and integers that tell the caller's thread from the handler's others."""
+    return [one for one in _thread_arguments() if isinstance(one, str | int)]
 
 
 def _thread_arguments() -> Iterator[object]:

@@ -222,6 +222,53 @@ async def test_the_threads_of_one_run_exclude_each_other(fleet):
     assert world.value == 2
 
 
+async def test_threads_keep_their_blocks_if_a_replay_starts_them_in_another_order(cluster):
+    def job(ctx, number):
+        with ctx.lock("counter"):
+            value = ctx.step(read, key=f"read {number}")
+            ctx.step(write, value + 1, key=f"write {number}")
+
+    def body(ctx):
+        with ThreadPoolExecutor(2) as pool:
+            if world.outages["write"]:
+                pool.submit(job, ctx, 0).result()
+            list(pool.map(job, [ctx, ctx], [1, 0]))
+
+    world.__init__()
+    world.outages["write"] = 1
+    fleet = Fleet(cluster, strict=False)
+    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == ("COMPLETED", 2)
+
+
+async def test_a_key_does_the_same_for_branches(fleet):
+    async def job(ctx, number, delay_s):
+        await asyncio.sleep(delay_s)
+        async with ctx.lock("counter", key=str(number)):
+            value = await ctx.step(read, key=f"read {number}")
+            await ctx.step(write, value + 1, key=f"write {number}")
+
+    async def body(ctx):
+        await asyncio.gather(job(ctx, 0, 0.2 * (not world.outages["write"])), job(ctx, 1, 0.1))
+
+    world.outages["write"] = 1
+    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == ("COMPLETED", 2)
+
+
+async def test_a_key_lets_a_loop_resume_at_its_checkpoint(cluster):
+    async def body(ctx):
+        for number in range(int(ctx.checkpoint or 0), 2):
+            async with ctx.lock("counter", key=str(number)):
+                await ctx.step(act, str(number))
+                await ctx.wait("go", key=f"go {number}")
+            ctx.save_checkpoint(b"%d" % (number + 1))
+
+    world.__init__()
+    fleet = Fleet(cluster, strict=False)
+    await fleet.go(handle := await fleet.start(fleet.task(body)))
+    await fleet.go(handle)
+    assert (await fleet.states(handle), world.log) == ("COMPLETED", ["0", "1"])
+
+
 # ---- releases
 
 
