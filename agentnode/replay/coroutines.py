@@ -54,6 +54,7 @@ class DurableCall:
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
         self._given: Given | None = None  # likewise, if it gets anything that it can change
+        self._mistakes: Sequence[JournalWrite] = ()  # to record with an effect's outcome
         self._request: object = None  # see `Run.begin`
         self._visit: Visit | None = None
         self._policy: Policy | None = None
@@ -349,7 +350,7 @@ class DurableCall:
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
         if self._run.session_grants.held:
-            self._run.session_grants.check_return(self._run, scope)
+            self._mistakes = self._run.session_grants.check_return(self._run, scope)
         self._run.returned(self._slot)
         return value
 
@@ -479,7 +480,7 @@ class DurableCall:
         finally:
             self._run.running_effects.remove(ended)
             ended.set_result(None)
-        changes = self._given.changes(self._slot) if self._given else ()
+        changes = self._mistakes or (self._given.changes(self._slot) if self._given else ())
         self._outcome, value = self._run.outcome_of(self._call, value)
         if announced.intent is not None:
             await shielded(effects.finish_in_ledger(announced.intent, self._outcome))

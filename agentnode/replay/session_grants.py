@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import threading
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, Protocol
 
+from agentnode.base.ports import JournalWrite
 from agentnode.errors import ReplayError
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind
+from agentnode.replay.history import Aside
 from agentnode.replay.scope import Scope, current_step
 from coord.client.lost import LostEvent
 from coord.client.primitives.observers import Acquired
@@ -39,6 +42,7 @@ class _Run(Protocol):
     branches: Branches
     is_strict: bool
     has_ended: bool
+    source: str
 
     def doubt(self, subject: str, text: str) -> None: ...
 
@@ -91,16 +95,21 @@ class SessionGrants:
             site = f" (at {origin.site})" if run.is_strict and origin.site else ""
             self._report(run, grant, _AROUND, call, site)
 
-    def check_return(self, run: _Run, step: Scope) -> None:
+    def check_return(self, run: _Run, step: Scope) -> list[JournalWrite]:
         """Report a grant that a step has acquired and still holds when it returns. That keeps a
-        strict run from recording the step, so a retry meets the same error."""
+        strict run from recording the step, so a retry meets the same error. An effect has happened,
+        so this returns the items that record the mistake with its outcome."""
         for grant in self._of_caller(step):
             try:
                 if grant.step is step:
                     self._report(run, grant, _KEPT, step.call)
-            except ReplayError:
-                if step.call.kind is not Kind.EFFECT:  # that raises it after recording its outcome
+            except ReplayError as error:
+                if step.call.kind is not Kind.EFFECT:
                     raise
+                reason = f"{step.call} kept a session's grant. --keep continues without that grant"
+                content = json.dumps([str(error), run.source, reason]).encode()
+                return [Aside.CHANGES.item(step.slot, content)]
+        return []
 
     def close(self) -> None:
         """Release the grants that stopped the run, which the worker's session would keep."""

@@ -40,6 +40,7 @@ class BlockingCall:
         self._slot: Slot
         self._input: Captured | None = None  # of a step that runs
         self._given: Given | None = None  # likewise, if it gets anything that it can change
+        self._mistakes: Sequence[JournalWrite] = ()  # to record with an effect's outcome
 
     def step(self, policy: Policy | None = None) -> Any:
         """Return the outcome of a step, which is tried as often as the policy allows."""
@@ -145,7 +146,7 @@ class BlockingCall:
             self._on_loop(self._run.refuse(self._origin, problem))
 
     def _changes(self) -> Sequence[JournalWrite]:
-        return self._given.changes(self._slot) if self._given else ()
+        return self._mistakes or (self._given.changes(self._slot) if self._given else ())
 
     def _invoke(self, tries: Tries | None = None) -> Any:
         with Scope(self._run, self._call, self._slot, self._given) as scope:
@@ -154,7 +155,7 @@ class BlockingCall:
             expose = self._run.services.expose
             value = (self._call if expose is None else expose(self._call)).invoke()
         if self._run.session_grants.held:
-            self._run.session_grants.check_return(self._run, scope)
+            self._mistakes = self._run.session_grants.check_return(self._run, scope)
         self._run.returned(self._slot)
         return value
 

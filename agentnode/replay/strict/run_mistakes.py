@@ -80,7 +80,8 @@ class MistakeRules(RunState):
             self.reject(text, self._site_of(call))
         with contextlib.suppress(ReplayError):
             self.reject(text, self._site_of(call))
-        return [Aside.CHANGES.item(slot, json.dumps([text, self.source]).encode())]
+        reason = f"{call} changed its data when it ran. --keep continues without that change"
+        return [Aside.CHANGES.item(slot, json.dumps([text, self.source, reason]).encode())]
 
     def _reject_unstable(self, visit: Visit) -> NoReturn:
         what = described(visit.call, visit.unstable or "")
@@ -98,8 +99,7 @@ class MistakeRules(RunState):
         found = self.history.asides.get(Aside.CHANGES.key(slot)) if self.history.asides else None
         if found is None:
             return None
-        text, source = json.loads(found.outcome)
-        reason = f"{call} changed its data when it ran. --keep continues without that change"
+        text, source, reason = json.loads(found.outcome)
 
         def problem() -> str:
             if source == self.source and not self.is_kept(reason):

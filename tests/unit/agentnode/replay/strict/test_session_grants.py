@@ -145,12 +145,19 @@ async def test_the_default_rules_warn_once_and_continue(app, case):
     assert len(warnings_in(logs)) == 1
 
 
-async def test_an_effect_that_keeps_a_grant_is_recorded_before_the_run_stops(app):
-    async def body(ctx):
-        with contextlib.suppress(Exception):
-            await ctx.once(take, key="take")
+async def kept_by_effect(ctx):
+    with contextlib.suppress(Exception):
+        await ctx.once(take, key="take")
 
+
+def plain_kept_by_effect(ctx):
+    ctx.once(plain_take, key="take")
+
+
+@pytest.mark.parametrize("body", [kept_by_effect, plain_kept_by_effect])
+async def test_an_effect_that_keeps_a_grant_is_recorded_and_stops_every_retry(app, body):
     await app.deploy(body, seconds=5)
+    await app.retry()
     assert "effect 'take' returns while it holds lock 'door'" in await app.error()
     entries = await app.cluster.client.journal.read(app.task.task_id)
     assert any(one.key == "take" and one.outcome.isdigit() for one in entries)
