@@ -24,7 +24,13 @@ from agentnode.replay.calls import Call, Kind
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
 from agentnode.replay.slots import Slot
-from coord.client.journal_types import HINT_MARK, LOST_LOCK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
+from coord.client.journal_types import (
+    HINT_MARK,
+    LOST_LOCK,
+    RESOLVED_KEY,
+    UNLOCKED_HINT,
+    JournalCall,
+)
 from coord.client.primitives.run_locks import exit_lock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
@@ -141,7 +147,9 @@ class Locks:
         """The threads of a pool do not inherit context variables, so they count as inside the
         blocks of the handler's own thread. All code counts as inside a block that was passed on."""
         own, handler = _around.get(), self._run.branches.thread
-        return [one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on]
+        return [
+            one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on
+        ]
 
     def outdated(self, call: Call, position: int) -> str:
         """Return why a step may not replay an outcome from before the caller's grant, or "". The

@@ -295,7 +295,9 @@ class Run(ABC):
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
         except Exception:  # the failure of the attempt must still be reported
             return outcome
-        if self.held.has_failed and await self.raised.retry_children(self._escaped, self._final_keys):
+        if self.held.has_failed and await self.raised.retry_children(
+            self._escaped, self._final_keys
+        ):
             self.held.has_failed = False
             return _CHILD_RUNS_AGAIN
         return outcome

@@ -40,7 +40,7 @@ from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
-from coord.core.tasks.parking import has_changed, is_foreign, parked_reason
+from coord.core.tasks.parking import LOST_LOCK_REASON, has_changed, is_foreign, parked_reason
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import Task, task_id_of
@@ -142,7 +142,10 @@ def _placement(
         if worker_room(tables, session_id, one):
             return []
     changed, foreign = has_changed(task), is_foreign(task)
-    found = misplaced(tables, queue.name[1], one.key, workers, changed=changed, foreign=foreign)
+    lost = parked_reason(task).startswith(LOST_LOCK_REASON)
+    found = misplaced(
+        tables, queue.name[1], one.key, workers, changed=changed, foreign=foreign, lost_lock=lost
+    )
     if len(workers) == MAX_WORKERS_SEEN:
         found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
     return found

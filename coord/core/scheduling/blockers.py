@@ -63,10 +63,11 @@ def misplaced(
     *,
     changed: bool = False,
     foreign: bool = False,
+    lost_lock: bool = False,
 ) -> list[Blocker]:
     """Why none of these workers of a queue has room for a scheduling class. With `changed`, the
     task is parked for its journal rather than its payload, and with `foreign` for that journal's
-    dialect."""
+    dialect. With `lost_lock`, no code could continue it."""
     some = f"a worker for queue {queue!a}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
@@ -80,6 +81,9 @@ def misplaced(
         if foreign:
             why = f"no eligible worker for queue {queue!a} can read its journal; {count}"
             return [Blocker(PLACEMENT, "journal", PARKED, why, f"{some} uses the same dialect")]
+        if lost_lock:
+            why, when = "it has lost a lock", "an operator reruns the block or cancels the task"
+            return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
         if changed:
             why = f"no eligible worker for queue {queue!a} can replay it; {count}"
             when = f"{some} runs the earlier code, or an operator resolves the task"

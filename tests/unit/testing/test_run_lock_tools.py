@@ -141,6 +141,7 @@ async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
     summary = (await client.tasks.explain(first)).summary
     assert summary.startswith(f"Task {first}: it is parked because the run no longer holds lock")
     assert "with --keep or --rerun" not in summary
+    assert "earlier code" not in await run(f"coord task explain {first}")
     assert "parks again" in await run(f"coord task resolve {first} --keep --dry-run")
 
     await waiter.decide("change")
@@ -190,6 +191,12 @@ async def test_the_dashboard_leads_from_a_waiter_to_the_approval_of_the_holder()
         await waiter.result()
         names = (await d.get("task", id=waiter.task_id)).texts(".tree .name")[1:]
         assert names == ["lock a", "read", "change approved", "str", "unlock a"]
+
+        await holder.decide("change")
+        await d.cluster.advance(1)
+        text = (await d.get("resolve", id=holder.task_id)).text
+        assert "no longer holds lock" in text
+        assert "roll back" not in text
 
 
 def counting(write, *, is_plain=False):

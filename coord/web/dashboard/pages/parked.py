@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
-from coord.client.journal_types import CHANGED_REASON
+from coord.client.journal_types import CHANGED_REASON, LOST_LOCK
 from coord.client.tasks.parked import (
     alike,
     blocked_by,
@@ -46,6 +46,7 @@ async def review(visit: Visit) -> dict[str, object]:
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
             for group in alike(changes)
         ],
+        "has_lost_locks": any(one.reason.startswith(LOST_LOCK) for one in changes),
         "amount": formats.counted(len(changes), "task"),
         "reviewed": " ".join(f"{one.task_id}:{one.note}" for one in changes),
         "excluded": [str(error) for error in excluded.values()],

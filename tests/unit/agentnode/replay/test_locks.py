@@ -237,7 +237,10 @@ async def test_threads_keep_their_blocks_if_a_replay_starts_them_in_another_orde
     world.__init__()
     world.outages["write"] = 1
     fleet = Fleet(cluster, strict=False)
-    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == ("COMPLETED", 2)
+    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == (
+        "COMPLETED",
+        2,
+    )
 
 
 async def test_a_key_does_the_same_for_branches(fleet):
@@ -251,7 +254,10 @@ async def test_a_key_does_the_same_for_branches(fleet):
         await asyncio.gather(job(ctx, 0, 0.2 * (not world.outages["write"])), job(ctx, 1, 0.1))
 
     world.outages["write"] = 1
-    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == ("COMPLETED", 2)
+    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == (
+        "COMPLETED",
+        2,
+    )
 
 
 async def test_a_key_lets_a_loop_resume_at_its_checkpoint(cluster):
