@@ -196,7 +196,8 @@ class DurableCall:
 
     async def _respecting(self, locks: RunLocks, perform: Callable[[], Awaitable[Any]]) -> Any:
         await locks.before_call(self._origin, locks.obstacle())
-        with contextlib.nullcontext() if self._call.kind is Kind.WAIT else locks.acting():
+        acting = contextlib.nullcontext() if self._call.kind is Kind.WAIT else locks.acting()
+        with acting, locks.calling():
             return await perform()
 
     async def _never(self) -> Any:

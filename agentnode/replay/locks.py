@@ -35,6 +35,8 @@ from coord.client.primitives.run_locks import exit_lock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
 _OUTLAST_S: Final = 300
+_BUSY_S: Final = 10.0  # how long a block that awaits no durable call delays a suspension
+_POLL_S: Final = 0.05
 _UNKNOWN: Final = "a removed block"
 _LOST: Final = (
     LOST_LOCK + " {name!r} of entry {entry}, and another holder may have changed"
@@ -73,6 +75,7 @@ class Block:
     request: JournalEntry | None = None  # once the cluster has recorded it
     number: int = 0  # what the cluster knows it by
     is_entered: bool = False
+    calls: int = 0  # the new calls inside it that have not ended, on the event loop
     granted_at: int = 0  # the position of its grant in the journal
     has_ended: threading.Event = field(default_factory=threading.Event)
     failures: list[Slot] = field(default_factory=list)  # of the calls inside it
@@ -99,6 +102,7 @@ class Locks:
         self._open: dict[Block, None] = {}
         self._acting: set[object] = set()
         self._deferred: list[Block] = []
+        self._delayed_s = 0.0  # for a busy block, since the last call began
         self._releasing: set[asyncio.Task[None]] = set()
 
     @classmethod
@@ -220,6 +224,18 @@ class Locks:
             self.release_deferred([one for one in _around.get() if one.is_left_by_task])
         await self.released()
 
+    @contextlib.contextmanager
+    def calling(self) -> Iterator[None]:
+        """Count a new call of a coroutine in the blocks around it."""
+        blocks, self._delayed_s = self._around(), 0.0
+        for block in blocks:
+            block.calls += 1
+        try:
+            yield
+        finally:
+            for block in blocks:
+                block.calls -= 1
+
     @property
     def has_releases(self) -> bool:
         return bool(self._deferred or self._releasing)
@@ -245,10 +261,14 @@ class Locks:
 
     async def before_waiting(self, *, suspends: bool) -> bool:
         """Release what would hold up another branch, or stay locked during a suspension. That
-        includes blocks which the code no longer has. Return whether there was any."""
+        includes blocks which the code no longer has. Return whether to look at the waits again."""
         run = self._run
         if not run.is_recording or run.error is not None:
             return False
+        if suspends and self._delayed_s < _BUSY_S and self._has_busy_block():
+            self._delayed_s += _POLL_S
+            await asyncio.sleep(_POLL_S)
+            return True
         if suspends or (self._deferred and not run.waits.cancelling and self._holds_up_branch()):
             self.release_deferred()
         is_settled = not run.in_threads or not run.branches.has_threads
@@ -260,6 +280,14 @@ class Locks:
     def _holds_up_branch(self) -> bool:
         wanted = {one.name for one in [*self._open] if not one.is_entered}
         return any(one.name in wanted for one in self._deferred)
+
+    def _has_busy_block(self) -> bool:
+        """Return whether a branch with a lock awaits something other than a durable call. A
+        suspension would stop it there, and the run would look deadlocked if it needs that lock."""
+        if self._run.in_threads:
+            return False
+        is_on_its_way = bool(self._unvisited) and self._run.is_behind()
+        return is_on_its_way or any(one.is_entered and not one.calls for one in [*self._open])
 
     async def released(self) -> bool:
         """Return when the cluster has answered all releases, and whether there were any."""

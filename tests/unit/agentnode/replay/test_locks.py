@@ -674,6 +674,20 @@ async def test_one_run_of_a_deadlock_fails_with_the_cycle(fleet):
     ) in await fleet.why(c)
 
 
+async def test_a_holder_that_awaits_something_else_is_no_deadlock(fleet):
+    async def slow_add(ctx):
+        async with ctx.lock("counter"):
+            value = await ctx.step(read)
+            await asyncio.sleep(2)
+            await ctx.step(write, value + 1)
+
+    async def body(ctx):
+        await asyncio.gather(slow_add(ctx), slow_add(ctx))
+
+    handle = await fleet.start(fleet.task(body))
+    assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
+
+
 async def test_a_branch_that_can_proceed_is_no_deadlock(fleet):
     async def hold(ctx, name):
         async with ctx.lock(name):
