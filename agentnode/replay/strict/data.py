@@ -125,7 +125,7 @@ def data_of(
     mask = (1 << bits) - 1
     for checksum in map(zlib.crc32, named):
         parts = parts << bits | checksum & mask
-    whole = hashlib.sha256(b"".join(texts)).digest()[: _WHOLE_DIGITS // 2]
+    whole = hashlib.blake2b(b"".join(texts)).digest()[: _WHOLE_DIGITS // 2]
     digest = (whole + parts.to_bytes(_PART_BITS // 8)).hex()
     return tuple.__new__(Data, (digest, values, texts, images, owner))
 

@@ -81,7 +81,7 @@ class Identities:
             if data is not None:
                 identity = _identity(callee.name, data, inside)
                 fields = _STEP, identity, False, callee.returns, function, args, kwargs
-                return tuple.__new__(Call, (*fields, *_BEFORE_DATA, data, *_AFTER_DATA))
+                return tuple.__new__(Call, fields + _BEFORE_DATA + (data,) + _AFTER_DATA)
         call = self._read_step(function, args, kwargs, key, inside)
         if callee is None and key is None and _is_named_globally(target):
             self._callees[target] = Callee(name_of(function), call.returns, self._reader)
@@ -227,7 +227,8 @@ class Counts:
             who: Hashable = call.kind, (identity := shortened(call.identity))
             count = self._next.get(who, 1)
             self._next[who] = count + 1
-            slot = self._history.slot(Address(call.kind, False, identity, (count,), hints))
+            fields = call.kind, False, identity, (count,), hints
+            slot = self._history.slot(tuple.__new__(Address, fields))
             slot.taken = True
             return slot
         identity = shortened(call.identity)

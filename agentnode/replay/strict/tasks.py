@@ -20,6 +20,7 @@ from agentnode.replay.strict.data import Reader, UnusableError
 _FACTORY_DEPTH: Final = 8  # the frames between a task factory and `as_completed`
 _AS_COMPLETED: Final = asyncio.as_completed.__code__
 _GATHER: Final = asyncio.gather.__code__
+_TASKS: Final = vars(asyncio.tasks)
 _MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
 
 
@@ -46,10 +47,14 @@ def as_completed_in(frame: FrameType | None) -> FrameType | None:
         if code is _AS_COMPLETED:
             return frame
         # A generator that it consumes may create tasks of its own.
-        if not str(frame.f_globals.get("__name__")).startswith(_MACHINERY):
+        if frame.f_globals is not _TASKS and not _is_machinery(frame):
             return None
         frame = frame.f_back
     return None
+
+
+def _is_machinery(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).startswith(_MACHINERY)
 
 
 class Batch:
