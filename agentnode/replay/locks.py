@@ -75,7 +75,7 @@ class Block:
     request: JournalEntry | None = None  # once the cluster has recorded it
     number: int = 0  # what the cluster knows it by
     is_entered: bool = False
-    calls: int = 0  # the new calls inside it that have not ended, on the event loop
+    calls: set[object] = field(default_factory=set)  # see `Locks.calling`
     granted_at: int = 0  # the position of its grant in the journal
     has_ended: threading.Event = field(default_factory=threading.Event)
     failures: list[Slot] = field(default_factory=list)  # of the calls inside it
@@ -91,8 +91,8 @@ _creating: Final = threading.Lock()
 
 
 class Locks:
-    """`begin`, `end`, `outdated`, `obstacle`, `acting` and `note_failure` work in the thread of a
-    block. The rest belongs to the event loop."""
+    """`begin`, `end`, `outdated`, `obstacle`, `acting`, `calling` and `note_failure` work in the
+    thread of a block. The rest belongs to the event loop."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -226,15 +226,15 @@ class Locks:
 
     @contextlib.contextmanager
     def calling(self) -> Iterator[None]:
-        """Count a new call of a coroutine in the blocks around it."""
-        blocks, self._delayed_s = self._around(), 0.0
+        """Enclose a new call of a coroutine, or the time in which a thread waits for the loop."""
+        blocks, call, self._delayed_s = self._around(), object(), 0.0
         for block in blocks:
-            block.calls += 1
+            block.calls.add(call)
         try:
             yield
         finally:
             for block in blocks:
-                block.calls -= 1
+                block.calls.remove(call)
 
     @property
     def has_releases(self) -> bool:
@@ -284,8 +284,6 @@ class Locks:
     def _has_busy_block(self) -> bool:
         """Return whether a branch with a lock awaits something other than a durable call. A
         suspension would stop it there, and the run would look deadlocked if it needs that lock."""
-        if self._run.in_threads:
-            return False
         is_on_its_way = bool(self._unvisited) and self._run.is_behind()
         return is_on_its_way or any(one.is_entered and not one.calls for one in [*self._open])
 

@@ -688,6 +688,21 @@ async def test_a_holder_that_awaits_something_else_is_no_deadlock(fleet):
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
+async def test_nor_is_a_thread_that_does(fleet):
+    def job(ctx, number):
+        with ctx.lock("counter"):
+            value = ctx.step(read, key=f"read {number}")
+            ctx.client.mailboxes.receive("empty", wait_ms=2_000)
+            ctx.step(write, value + 1)
+
+    def body(ctx):
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(job, [ctx, ctx], [0, 1]))
+
+    handle = await fleet.start(fleet.task(body))
+    assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
+
+
 async def test_a_branch_that_can_proceed_is_no_deadlock(fleet):
     async def hold(ctx, name):
         async with ctx.lock(name):
