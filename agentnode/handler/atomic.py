@@ -32,6 +32,7 @@ from agentnode.replay.functions import (
 )
 from agentnode.replay.history import Aside
 from agentnode.replay.identities import has_fields
+from agentnode.replay.journal import insist
 from agentnode.replay.marks import digest
 from agentnode.replay.outcomes import MISMATCH
 from agentnode.replay.reads import SKIPPED_EFFECT
@@ -39,6 +40,7 @@ from agentnode.replay.retries import current_policy
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import WAITS_LEVEL
+from coord.client import ClusterStatus
 
 
 def atomic_step(
@@ -224,6 +226,11 @@ class Execution:
         if self.claim.task_id == "local":
             return ""
         return self._run.services.client()._discovery.access.credentials.namespace
+
+    async def cluster_status(self) -> ClusterStatus:
+        """Return the status of the task's cluster."""
+        read = insist(self._run.held, self._run.services.client().cluster.status)
+        return self._ctx._on_loop(read) if isinstance(self._ctx, TaskContext) else await read
 
     def check_cancelled(self) -> None:
         """Raise TaskCancelledError if another worker may have the task. Any thread may call it."""

@@ -66,7 +66,8 @@ class Database:
 
     def markers(self) -> list[str]:
         """Return the task of each marker."""
-        return sorted(task for (task,) in self.execute("SELECT task_id FROM coord_transactions"))
+        rows = self.execute("SELECT task_id FROM coord_transactions WHERE task_id != ''")
+        return sorted(task for (task,) in rows)
 
     def close(self) -> None:
         self.engine.dispose()

@@ -10,11 +10,12 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from coord.client import Client, NotFoundError, PermissionDeniedError
+from coord.client import Client, ClusterStatus, NotFoundError, PermissionDeniedError
 from coord.client.durations import Duration, to_ms
 from coord.integrations.sql import database, markers
 from coord.integrations.sql.database import AnyEngine
 from coord.integrations.sql.markers import TABLE
+from coord.integrations.sql.restores import note_pruning
 
 _DEFAULT_AGE_MS: Final = 30 * 86_400_000
 _PAGE_ROWS: Final = 500
@@ -40,11 +41,12 @@ async def prune(
     if (age_ms := to_ms(older_than_ms)) < 0:
         raise ValueError(f"older_than_ms must be 0 or more, not {age_ms}")
     status, column = await client.cluster.status(), TABLE.c
+    namespace = client._discovery.access.credentials.namespace
     is_old = column.written_unix_ms <= markers.now_ms() - age_ms
     query = (
         sa.select(*[one for one in column if one is not column.outcome])
         .where(is_old, column.cluster_id == status.cluster_id)
-        .where(column.namespace == client._discovery.access.credentials.namespace)
+        .where(column.namespace == namespace)
         .order_by(column.idempotency_key)
         .limit(_PAGE_ROWS)
     )
@@ -59,13 +61,12 @@ async def prune(
     ):
         tasks = list({(row.task_id, row.submitted_unix_ms) for row in rows})
         tokens = dict(zip(tasks, await asyncio.gather(*map(needed_from, tasks)), strict=True))
-        keys = [
-            row.idempotency_key
-            for row in rows
-            if row.fencing_token < tokens[row.task_id, row.submitted_unix_ms]
+        unneeded = [
+            row for row in rows if row.fencing_token < tokens[row.task_id, row.submitted_unix_ms]
         ]
-        if keys:
-            deleted += await database.off_loop(engine, partial(_delete, keys))
+        if unneeded:
+            delete = partial(_delete, unneeded, status, namespace)
+            deleted += await database.off_loop(engine, delete)
         after = rows[-1].idempotency_key
     return deleted
 
@@ -92,6 +93,8 @@ def _select(query: Any, engine: sa.Engine) -> list[Any]:
         return markers.select(connection, query)
 
 
-def _delete(keys: Sequence[str], engine: sa.Engine) -> int:
+def _delete(rows: Sequence[Any], status: ClusterStatus, namespace: str, engine: sa.Engine) -> int:
+    keys = [row.idempotency_key for row in rows]
     with engine.begin() as connection:
+        note_pruning(connection, status, namespace, max(row.written_unix_ms for row in rows))
         return connection.execute(TABLE.delete().where(TABLE.c.idempotency_key.in_(keys))).rowcount

@@ -18,7 +18,7 @@ from agentnode.handler.atomic import Execution, atomic_step
 from agentnode.handler.postponing import StepPostponed
 from coord.common import clock
 from coord.common.durations import backoff
-from coord.integrations.sql import database
+from coord.integrations.sql import database, restores
 from coord.integrations.sql.database import AnyEngine, TransientError, is_transient
 from coord.integrations.sql.markers import Marker
 from coord.integrations.sql.other_connections import writing_only_to
@@ -133,6 +133,7 @@ class _Transaction:
         )
         self._is_abandoned = False  # a thread outlives the cancellation of its caller
         self._has_called = False
+        self._lost_markers: Callable[[Connection], str] | None = None
         self._retries = 0
         self._gives_up_s = 0.0
 
@@ -142,6 +143,7 @@ class _Transaction:
         try:
             try:
                 await self._execution.announce()
+                await self._check_restore()
                 data = await self._retrying(self._commit, may_postpone=True)
             finally:
                 self._is_abandoned = True
@@ -153,6 +155,12 @@ class _Transaction:
             if (data := await self._outcome_despite(error)) is None:
                 raise
         return self._execution.committed(data)
+
+    async def _check_restore(self) -> None:
+        execution, claim = self._execution, self._execution.claim
+        if restores.may_be_restored(claim.task_id, claim.fencing_token):
+            status = await execution.cluster_status()
+            self._lost_markers = restores.lost_markers(status, execution.namespace(), claim.task_id)
 
     async def _outcome_despite(self, error: BaseException) -> bytes | None:
         """Return the outcome if a transaction has committed after all: that of a lost reply, or of
@@ -231,6 +239,12 @@ class _Transaction:
         data, settings = self._marker.find(connection)
         if data is not None:
             return data
+        if self._lost_markers is not None and (reason := self._lost_markers(connection)):
+            if self._execution.is_strict:
+                self._execution.abort(
+                    PermanentError(f"{self._name!r} did not run, because {reason}")
+                )
+            self._execution.warn(f"{self._name!r} runs, although {reason.partition('. ')[0]}")
         self._check_wanted()
         database.begin(connection, exclusive=self._retries > 0)
         if self._has_called:

@@ -1,9 +1,14 @@
 """`prune` deletes only the markers that no run can need."""
 
+import re
+
 import pytest
 
 from agentnode import Agent, Client, Context, Retry, days
+from coord.client import TaskFailedError
+from coord.core.cluster.state import put_setting
 from coord.integrations.sql import prune, pruning, transaction
+from coord.integrations.sql.markers import now_ms
 from tests.support.databases import book
 
 pytestmark = pytest.mark.slow
@@ -87,3 +92,39 @@ async def test_bad_arguments(cluster, lite):
         await prune(lite.engine, cluster.client)
     with pytest.raises(ValueError, match="must be 0 or more"):
         await prune(cluster.client, lite.engine, older_than_ms=-1)
+
+
+def pretend_to_restore(cluster, backup_unix_ms):
+    """Leave the traces of a restore, with all tasks as they are."""
+    state = cluster._server.state_machine.machine.state
+    put_setting(state.settings, "restored_revision", state.revision)
+    put_setting(state.settings, "restored_wall_ms", backup_unix_ms)
+    state.ctx.revision += 1 << 32
+
+
+@pytest.mark.parametrize("backup_age_ms", [days(1), -days(1)])
+async def test_a_strict_run_from_a_backup_before_pruned_rows_stops(
+    cluster, database, backup_age_ms
+):
+    agent = Agent(strict=True)
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context, waits: bool) -> None:
+        if waits:
+            await ctx.wait("go")
+        await transaction(ctx, database.engine, book, "entry")
+
+    cluster.work(agent)
+    await work.submit(False)
+    restored = await work.submit(True)
+    await cluster.advance(hours=1)
+    assert await prune(cluster.client, database.engine, older_than_ms=0) == 1
+    pretend_to_restore(cluster, now_ms() - backup_age_ms)
+    await (await work.submit(False)).result()
+    await restored.signal("go")
+    if backup_age_ms > 0:
+        with pytest.raises(TaskFailedError, match="may already have committed") as failed:
+            await restored.result()
+        database.execute(re.search(r"DELETE FROM .*?\)", str(failed.value))[0])
+        await cluster.client.tasks.retry(restored.task_id)
+    await restored.result()
