@@ -216,6 +216,7 @@ def _admit_next(ctx: Context, tables: LockTables, name: Name) -> int:
         _drop_waiter(ctx, tables, waiter)
         token = grant(ctx, tables, waiter, generation).token
         ctx.emit_to(EventKind.LOCK_GRANTED, name, token, waiter.session_id, waiter.holder)
+        _review_new_head(tables, name, waiter.ticket)
     review(ctx, tables, name)
     return count
 
@@ -311,9 +312,15 @@ def leave_queue(ctx: Context, tables: LockTables, name: Name, ticket: int) -> No
         EventKind.LOCK_WAIT_ENDED, name, waiter.session_id, waiter.session_id, waiter.holder
     )
     review(ctx, tables, name)
+    _review_new_head(tables, name, ticket)
+
+
+def _review_new_head(tables: LockTables, name: Name, left: int) -> None:
+    """Look for a deadlock if a run's request to write is first, now that the ticket `left` has
+    gone. The readers in the queue wait for that run from now on."""
     head = next(waiters_of(tables, name), None) if name in tables.blocks.latest else None
-    if head is not None and not head.session_id and head.ticket > ticket:
-        tables.blocks.review((block_in(head.holder)[0], 0))  # readers now wait for that run
+    if head is not None and not head.session_id and not head.permits and head.ticket > left:
+        tables.blocks.review((block_in(head.holder)[0], 0))
 
 
 def end_wait(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None:

@@ -703,6 +703,31 @@ async def test_nor_is_a_thread_that_does(fleet):
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
+async def test_a_deadlock_is_found_when_a_writer_reaches_the_head_of_the_queue(fleet):
+    """The last reader waits behind a client, which gives up, and a reader, which is admitted."""
+
+    async def body(ctx, role):
+        if role == "first reader":
+            async with ctx.lock("counter", shared=True):
+                await ctx.wait("go")
+                async with ctx.lock("other"):
+                    return
+        async with contextlib.AsyncExitStack() as held:
+            if role == "last reader":
+                await held.enter_async_context(ctx.lock("other"))
+            await held.enter_async_context(ctx.lock("counter", shared=role != "writer"))
+
+    task = fleet.task(body)
+    first = await fleet.start(task, "first reader")
+    client = asyncio.create_task(fleet.locks.acquire("counter", wait_ms=50_000))
+    await fleet.cluster.settle()
+    others = await fleet.start(task, "reader", "writer", "last reader")
+    await fleet.go(first)
+    assert await client is None
+    await fleet.run()
+    assert await fleet.states(first, *others) == "DEAD COMPLETED COMPLETED COMPLETED"
+
+
 async def test_a_branch_that_can_proceed_is_no_deadlock(fleet):
     async def hold(ctx, name):
         async with ctx.lock(name):
