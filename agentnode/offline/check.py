@@ -21,7 +21,7 @@ from agentnode.handler.rules import shows_strict_rules
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from agentnode.ownership.declared import Declared
-from agentnode.replay.strict.run_state import STRICT_LEVEL
+from agentnode.replay.strict.rules.state import STRICT_LEVEL
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager

@@ -17,7 +17,7 @@ from typing import Any
 from agentnode.replay.branches import Branch
 from agentnode.replay.failures import chain_of
 from agentnode.replay.slots import Slot
-from agentnode.replay.strict.thread_futures import WatchedFuture
+from agentnode.replay.strict.threads.futures import WatchedFuture
 
 
 @dataclass(slots=True, eq=False)

@@ -30,10 +30,10 @@ from agentnode.replay.strict.records import (
     is_follow_up,
     name_and_data,
 )
-from agentnode.replay.strict.run_failures import FailureRules
-from agentnode.replay.strict.run_mistakes import MistakeRules
-from agentnode.replay.strict.run_parking import ParkingRules
-from agentnode.replay.strict.run_threads import ThreadRules, site_of
+from agentnode.replay.strict.rules.failures import FailureRules
+from agentnode.replay.strict.rules.mistakes import MistakeRules
+from agentnode.replay.strict.rules.parking import ParkingRules
+from agentnode.replay.strict.rules.threads import ThreadRules, site_of
 from coord.client.journal_types import STRICT_HINT
 
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")

@@ -414,7 +414,7 @@ def test_strict_conflicts_with_rerun():
 
 
 async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monkeypatch):
-    monkeypatch.setattr("agentnode.replay.strict.run_parking._MAX_STALLS", 1)
+    monkeypatch.setattr("agentnode.replay.strict.rules.parking._MAX_STALLS", 1)
 
     async def with_heartbeat(ctx, prompt):
         async def beat():
@@ -487,7 +487,7 @@ async def test_a_stall_is_explained_until_a_replay_gets_past_it(app):
 
 
 async def test_less_concurrency_parks_until_an_operator_allows_another_order(app, monkeypatch):
-    monkeypatch.setattr("agentnode.replay.strict.run_parking._MAX_STALLS", 1)
+    monkeypatch.setattr("agentnode.replay.strict.rules.parking._MAX_STALLS", 1)
     await app.deploy(crawl, 2)
     await app.deploy(crawl, 1)
     await app.signal()

@@ -27,7 +27,7 @@ from agentnode.replay.strict.records import (
     Stored,
     is_follow_up,
 )
-from agentnode.replay.strict.run_state import RunState
+from agentnode.replay.strict.rules.state import RunState
 from coord.client.journal_types import PARKED_KEY
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks

@@ -18,7 +18,7 @@ from agentnode.replay.scope import Given
 from agentnode.replay.slots import Slot
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
-from agentnode.replay.strict.run_state import RunState
+from agentnode.replay.strict.rules.state import RunState
 
 _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _VARIES: Final = (

@@ -8,10 +8,10 @@ from types import FrameType
 from typing import Final, NoReturn
 
 from agentnode.replay.scope import current_step
-from agentnode.replay.strict import thread_waits
 from agentnode.replay.strict.application import is_library
-from agentnode.replay.strict.run_state import RunState
-from agentnode.replay.strict.thread_locks import held_locks
+from agentnode.replay.strict.rules.state import RunState
+from agentnode.replay.strict.threads import waits
+from agentnode.replay.strict.threads.locks import held_locks
 
 _TIMEOUT: Final = (
     "the handler stopped waiting for its other threads after a timeout, and they make durable"
@@ -35,7 +35,7 @@ class ThreadRules(RunState):
 
     def watch_thread(self) -> None:
         super().watch_thread()
-        thread_waits.watch(self._on_timeout)
+        waits.watch(self._on_timeout)
 
     def _on_timeout(self, frame: FrameType) -> None:
         if not self.is_recording or current_step() is not None or not self._is_own(frame):

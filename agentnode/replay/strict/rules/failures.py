@@ -27,8 +27,8 @@ from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.records import (
     name_and_data,
 )
-from agentnode.replay.strict.run_state import RunState
-from agentnode.replay.strict.thread_futures import future_of
+from agentnode.replay.strict.rules.state import RunState
+from agentnode.replay.strict.threads.futures import future_of
 
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (

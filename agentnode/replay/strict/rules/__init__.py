@@ -1,0 +1,1 @@
+"""The parts of `StrictRun`, each with the rules of one subject."""

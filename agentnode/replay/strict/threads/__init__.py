@@ -1,0 +1,1 @@
+"""What a strict run notices about the threads of a plain handler."""
