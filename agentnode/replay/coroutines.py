@@ -269,8 +269,8 @@ class DurableCall:
             await self._replay_changes(recorded)
         else:
             await self._await_turn(recorded.position)
-        if run.locks is not None and (problem := run.locks.outdated(self._call, recorded.position)):
-            await run.refuse(self._origin, problem, recorded.entry)
+        if run.locks is not None and (problem := run.locks.outdated(self._call, recorded)):
+            await run.refuse(self._origin, *problem)
         self._outcome = recorded.entry.outcome
         value = await read_recorded(run, self._origin, recorded.entry, read)
         if self._call.returns is not Any:

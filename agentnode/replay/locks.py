@@ -20,10 +20,10 @@ from agentnode.base.ports import CoordError, JournalEntry
 from agentnode.base.services import exposed
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind
+from agentnode.replay.calls import CHILD, Call, Kind
 from agentnode.replay.journal import insist
 from agentnode.replay.run import Run
-from agentnode.replay.slots import Slot
+from agentnode.replay.slots import Recorded, Slot
 from coord.client.journal_types import (
     HINT_MARK,
     LOST_LOCK,
@@ -45,8 +45,7 @@ _LOST: Final = (
 )
 _RERUN: Final = (
     "Then take the lock again and repeat the block's steps with `coord task resolve {task}"
-    " --rerun`, or cancel the task. Effects, children and transactions would keep their outcomes,"
-    " so do not rerun a block that reads through them. --keep does not help"
+    " --rerun`, or cancel the task. --keep does not help"
 )
 _OUTDATED: Final = (
     "{call} would get the outcome of entry {entry}, which is from before its block had lock"
@@ -54,6 +53,12 @@ _OUTDATED: Final = (
     " ctx.patched. If several threads or rounds ask for this lock, give each block and each of its"
     " steps a different key"
 )
+_SURVIVED: Final = (
+    "{call} was not repeated by the rerun, so its outcome in entry {entry} is from before the block"
+    " took lock {name!r} again. If the block bases no write on that outcome, --keep continues with"
+    " it. Otherwise cancel the task, and submit it again"
+)
+_RERAN: Final = b'"rerun"'
 _FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
 
 
@@ -62,6 +67,15 @@ def _current_task() -> asyncio.Task[Any] | None:
         return asyncio.current_task()
     except RuntimeError:  # a thread without an event loop
         return None
+
+
+def _may_be_read(call: Call, entry: JournalEntry) -> bool:
+    """Return whether an outcome can tell the handler about the data that a lock protects."""
+    if call.internal:
+        return not call.named and call.identity.startswith(CHILD)
+    if entry.detail:
+        return call.identity.startswith(("board.update", "board.compare_and_set"))
+    return entry.outcome != b"null"
 
 
 @dataclass(slots=True, eq=False)
@@ -155,19 +169,23 @@ class Locks:
             one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on
         ]
 
-    def outdated(self, call: Call, position: int) -> str:
-        """Return why a step may not replay an outcome from before the caller's grant, or "". The
-        strict rules keep that order themselves, and an operator's decision overrides it."""
-        run = self._run
-        if run.is_strict or call.kind is not Kind.STEP or call.internal:
-            return ""
-        later = [one for one in _around.get() if one.granted_at > position and one in self._open]
-        if not later or any(
-            note.number > position and note.stored_key.startswith(RESOLVED_KEY)
-            for note in run.history.notes
-        ):
-            return ""
-        return _OUTDATED.format(call=call, entry=position, name=later[0].name)
+    def outdated(self, call: Call, recorded: Recorded) -> tuple[str, JournalEntry | None] | None:
+        """Return why a call may not replay an outcome from before the caller's grant, and the entry
+        from which a rerun would help. Without a rerun, the strict rules keep that order anyway."""
+        run, (position, entry) = self._run, recorded
+        block = next((one for one in self._around() if one.granted_at > position), None)
+        if block is None or call.kind is Kind.WAIT:
+            return None
+        values = {"call": call, "entry": entry.number or position, "name": block.name}
+        notes = (one for one in run.history.notes if one.number > position)
+        decisions = [one for one in notes if one.stored_key.startswith(RESOLVED_KEY)]
+        if any(one.outcome == _RERAN and one.number < block.granted_at for one in decisions):
+            reason = _SURVIVED.format(**values)
+            return (reason, None) if _may_be_read(call, entry) and not run.is_kept(reason) else None
+        is_own_step = call.kind is Kind.STEP and not call.internal and block in _around.get()
+        if is_own_step and not (run.is_strict or decisions):
+            return _OUTDATED.format(**values), entry
+        return None
 
     # ---- new calls
 

@@ -50,7 +50,7 @@ from agentnode.replay.raised import Raised
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.scope import Given, Scope, current_step
 from agentnode.replay.session_grants import SessionGrants
-from agentnode.replay.slots import Note, Slot
+from agentnode.replay.slots import Note, Recorded, Slot
 from agentnode.replay.unawaited import ThreadCalls
 from agentnode.replay.waits import Waits, grace_for
 from coord.client.journal_types import JournalCall, is_discarded, split_key
@@ -82,7 +82,9 @@ class RunLocks(Protocol):
 
     def note_failure(self, slot: Slot) -> None: ...
 
-    def outdated(self, call: Call, position: int) -> str: ...
+    def outdated(
+        self, call: Call, recorded: Recorded
+    ) -> tuple[str, JournalEntry | None] | None: ...
 
     def obstacle(self, *, may_block: bool = False) -> Any: ...
 

@@ -129,8 +129,8 @@ class BlockingCall:
         self._run.replayed(recorded.position)
         self._replay_changes(entry := recorded.entry)
         run, call = self._run, self._call
-        if run.locks is not None and (problem := run.locks.outdated(call, recorded.position)):
-            self._on_loop(run.refuse(self._origin, problem, entry))
+        if run.locks is not None and (problem := run.locks.outdated(call, recorded)):
+            self._on_loop(run.refuse(self._origin, *problem))
         try:
             value = entry if as_entry else run.decode(call, entry.outcome)
         except Exception as error:

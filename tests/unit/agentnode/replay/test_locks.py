@@ -579,6 +579,44 @@ async def test_after_another_holder_it_parks_until_the_block_is_run_again(fleet,
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
+def read_with_key() -> int:
+    assert current_context().idempotency_key  # as an SQL transaction does
+    return read()
+
+
+@pytest.mark.parametrize("how", ["child", "effect", "keyed step"])
+async def test_a_rerun_does_not_silently_keep_an_old_read(fleet, how):
+    async def reader(ctx):
+        return await ctx.step(read)
+
+    child = fleet.task(reader, name="child")
+
+    async def body(ctx):
+        async with ctx.lock("counter"):
+            await ctx.once(act, "notify", key="notify")
+            if how == "child":
+                value = await ctx.call(child)
+            else:
+                value = await (
+                    ctx.once(read, key="read") if how == "effect" else ctx.step(read_with_key)
+                )
+            await ctx.sleep(minutes(1))
+            await ctx.step(write, value + 1)
+
+    handle = await fleet.start(fleet.task(body))
+    await fleet.take_away()
+    await fleet.locks.release(await fleet.locks.acquire("counter"))
+    world.value = 10
+    await fleet.run(60)
+    await fleet.tasks.resolve(handle.task_id, rerun=True)
+    await fleet.run(120)
+    assert "was not repeated by the rerun" in await fleet.why(handle)
+    assert (world.value, "notify" in await fleet.why(handle)) == (10, False)
+    await fleet.tasks.resolve(handle.task_id, keep=True)
+    await fleet.run(120)
+    assert (await fleet.states(handle), world.value) == ("COMPLETED", 1)
+
+
 async def test_a_running_attempt_stops_when_an_operator_releases_its_lock(fleet):
     async def body(ctx, seconds):
         async with ctx.lock("counter"):
