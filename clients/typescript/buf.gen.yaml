@@ -22,6 +22,8 @@ inputs:
       - coord.v1.Journal.RetryChild
       - coord.v1.Journal.Write
       - coord.v1.Locks.Acquire
+      - coord.v1.Locks.Enter
+      - coord.v1.Locks.Exit
       - coord.v1.Locks.Get
       - coord.v1.Output.Emit
       - coord.v1.Output.Follow

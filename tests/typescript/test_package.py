@@ -31,7 +31,7 @@ for (const file of files) {
   console.log(Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString("hex"));
 }
 """
-SLOW_FILES = "features", "handover", "mistakes", "process", "retrying"
+SLOW_FILES = "features", "handover", "locks", "mistakes", "process", "retrying"
 
 
 def run(*command, cwd=SDK, **env):
@@ -138,7 +138,7 @@ async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, de
     for block in page.blocks("ts"):
         (tmp_path / block.split()[1]).write_text(block)
     compiling = shlex.split(page.block("npx tsc").splitlines()[0])
-    run(NODE, TSC, *compiling[2:], "plan.ts", "refund.ts", "order.ts", cwd=tmp_path)
+    run(NODE, TSC, *compiling[2:], "plan.ts", "refund.ts", "order.ts", "deposit.ts", cwd=tmp_path)
     if tuple(map(int, run(NODE, "-v")[1:].split(".")[:2])) >= (20, 19):
         required = run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path)
         assert required == "function\n"

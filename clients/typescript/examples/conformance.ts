@@ -50,7 +50,7 @@ async function orElse<T>(call: Promise<T>, kind: new (...args: never[]) => Error
 
 const parts = task({ name: "parts", queue }, () => [
   ...["tasks", "leases", "failover", "concurrency", "blocking", "cancellation", "draining"],
-  ...["output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay"],
+  ...["output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay", "locks"],
 ]);
 
 const echo = task({ name: "echo", queue }, (_ctx, value: unknown) => value);
@@ -136,8 +136,19 @@ const planned = task({ name: "planned", queue }, async (ctx) => {
   }
 });
 
+const locked = task({ name: "locked", queue }, async (ctx, name: string) => {
+  const written = await ctx.lock(name, async (grant) => {
+    const read = await ctx.step("read", () => report(ctx, "read"));
+    return ctx.step("write", () => report(ctx, "write", [read, String(grant.fencingToken)]));
+  });
+  return report(ctx, "after", written);
+});
+
 const client = new Client();
-const tasks = [parts, echo, work, refuse, block, patient, talk, steps, effect, nap, listen, review, parent, planned];
+const tasks = [
+  ...[parts, echo, work, refuse, block, patient, talk, steps, effect],
+  ...[nap, listen, review, parent, planned, locked],
+];
 const leaseMs = Number(process.env.CONFORMANCE_LEASE_MS);
 await new Worker(client, { tasks, slots: 4, leaseMs }).run();
 await client.close();

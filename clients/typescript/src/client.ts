@@ -3,7 +3,7 @@
 import { upload } from "./blobs.js";
 import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
-import { type Lock, acquire } from "./lock.js";
+import { type Lock, type LockGrant, acquire } from "./lock.js";
 import * as pb from "./protocol.js";
 import { Run } from "./run.js";
 import { Sessions } from "./session.js";
@@ -13,7 +13,7 @@ import { checkOptions } from "./values.js";
 
 interface WriteOptions {
   /** Write only while this lock or task is still held. Otherwise the reason is `STALE_FENCING_TOKEN`. */
-  fence?: Lock | Context;
+  fence?: Lock | LockGrant | Context;
   /** Write only if the key has this revision. 0n means that it must not exist. */
   ifRevision?: bigint;
 }
@@ -48,7 +48,10 @@ export class Client {
     return new Run(this.#sessions, taskId);
   }
 
-  /** Waits for a lock, by default indefinitely. If this process dies, it is free after `ttlMs`. */
+  /**
+   * Waits for a lock, by default indefinitely. If this process dies, it is free after `ttlMs`.
+   * Around the durable calls of a handler, use `ctx.lock` instead.
+   */
   async lock(
     name: string,
     { waitMs = Infinity, ttlMs = 15_000 }: { waitMs?: number; ttlMs?: number } = {},

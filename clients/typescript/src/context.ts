@@ -2,9 +2,12 @@
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { checkSize, upload } from "./blobs.js";
-import { ApprovalRejectedError, PermanentError, TaskFailedError, TimeoutError, hasReason } from "./errors.js";
+import type { Block, Requested } from "./blocks.js";
+import { ApprovalRejectedError, DeadlockError, PermanentError, TaskFailedError, TimeoutError } from "./errors.js";
+import { hasReason } from "./errors.js";
 import type { Execution } from "./execution.js";
 import { type Role, SEPARATOR, noteKey } from "./history.js";
+import type { LockGrant, LockOptions } from "./lock.js";
 import { resultOf } from "./outcome.js";
 import * as pb from "./protocol.js";
 import { Receivers, whenAwaited } from "./receivers.js";
@@ -15,6 +18,7 @@ import { EMPTY, checkOptions, digest, duration, fromJson, fromOutcome, toJson, t
 import type { Wait } from "./waits.js";
 
 const MAX_LABEL = 100;
+const LOCKS_LEVEL = 11;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
 
@@ -26,6 +30,29 @@ export interface Task<In = never, Out = unknown> {
   readonly handler?: (ctx: Context, input: In) => Out | Promise<Out>;
   /** @internal */
   readonly parse?: ((input: unknown) => unknown) | undefined;
+}
+
+class Grant implements LockGrant {
+  readonly #token: bigint;
+  readonly #execution: Execution;
+
+  constructor(
+    readonly name: string,
+    readonly shared: boolean,
+    token: bigint,
+    execution: Execution,
+  ) {
+    this.#token = token;
+    this.#execution = execution;
+  }
+
+  get fencingToken(): bigint {
+    const scope = currentScope();
+    if (scope?.owner !== this.#execution || scope.step) return this.#token;
+    throw new PermanentError(
+      `the handler reads the token of lock "${this.name}" outside a step, but it differs in every replay: use the grant inside the function of ctx.step or ctx.once`,
+    );
+  }
 }
 
 export class Context {
@@ -82,6 +109,58 @@ export class Context {
    */
   retrying<T>(options: RetryOptions, body: () => T): T {
     return withPolicy(this, options, body);
+  }
+
+  /**
+   * Calls `body` while this run holds a lock, and returns its result. The run keeps the lock through crashes,
+   * retries and waits, and occupies no worker while it waits for it. Throws `TimeoutError` or `DeadlockError`.
+   */
+  lock<T>(name: string, body: (grant: LockGrant) => T): Promise<Awaited<T>>;
+  lock<T>(name: string, options: LockOptions, body: (grant: LockGrant) => T): Promise<Awaited<T>>;
+  async lock(name: string, ...rest: unknown[]): Promise<unknown> {
+    const [options, body] = rest.length === 1 ? [{}, rest[0]] : rest;
+    if (typeof options !== "object" || !options || typeof body !== "function") {
+      throw new TypeError('ctx.lock needs a function as its last argument: ctx.lock("name", async (grant) => ...)');
+    }
+    checkOptions(options, ["shared", "waitMs"]);
+    const { shared = false, waitMs = Infinity } = options as LockOptions;
+    if (typeof shared !== "boolean") throw new TypeError(`shared must be true or false, but is ${String(shared)}`);
+    const limit = waitMs === Infinity ? undefined : BigInt(duration(waitMs, "waitMs"));
+    const execution = this.#execution;
+    if (execution.claim.featureLevel < LOCKS_LEVEL) {
+      const remedy = "upgrade every node, run `coord cluster level raise`, and retry the task";
+      throw new PermanentError(`ctx.lock needs feature level ${LOCKS_LEVEL}, and the cluster is below it: ${remedy}`);
+    }
+    const block = execution.blocks.begin(name, `lock ${this.#label("lock", name)}`);
+    const recorded = await this.#acquire(block, shared, limit);
+    return execution.blocks.enter(block, recorded, (token) =>
+      (body as (grant: LockGrant) => unknown)(new Grant(name, shared, token, execution)),
+    );
+  }
+
+  /** Returns the token that the journal has. A refusal is a failed call, so the task's next attempt asks again. */
+  async #acquire(block: Block, shared: boolean, waitMs: bigint | undefined): Promise<bigint> {
+    const { blocks } = this.#execution;
+    const { id } = block;
+    const perform = async () => toJson(await blocks.request(block, shared, waitMs), id);
+    const request = { id, key: noteKey(id, "requested", "wait"), args: shared ? "shared" : undefined, perform };
+    const data = await this.#execution.call({ ...request, role: "step" }).catch((error: unknown) => {
+      blocks.end(block, "ended");
+      throw error;
+    });
+    const { signal, answer: first } = fromOutcome(data ?? EMPTY) as Requested;
+    blocks.requested(block, signal);
+    const answer = first === "{}" ? String(await this.#wait({ key: signal, signal, deadline: Infinity })) : first;
+    const { refused, message } = JSON.parse(answer) as { refused?: string; message: string };
+    if (!refused) return BigInt(/"fencing_token": *(\d+)/.exec(answer)?.[1] ?? answer);
+    blocks.end(block, "ended");
+    const type = refused === "deadlock" ? DeadlockError : TimeoutError;
+    const key = `lock ${signal.split(":")[1] ?? ""} refused`;
+    const refuse = () => Promise.reject(new type(message));
+    const cause = await this.#execution
+      .call({ id: key, role: "internal", key, perform: refuse, repeats: id })
+      .catch((error: unknown) => error);
+    throw new type(message, { cause });
   }
 
   /** Returns the time at which the run first got here, like `Date.now()`. */

@@ -41,6 +41,11 @@ export class ApprovalRejectedError extends PermanentError {
   }
 }
 
+/** Runs wait for each other's locks. It is permanent, because a retry would keep the locks that the others need. */
+export class DeadlockError extends PermanentError {
+  override name = "DeadlockError";
+}
+
 /** The function of a step or effect threw. The first run and every replay get the same error, and the same `cause`. */
 export class StepError extends Error {
   override name = "StepError";

@@ -10,11 +10,13 @@
 
 import { setMaxListeners } from "node:events";
 import { checkSize, upload } from "./blobs.js";
+import { type Block, Blocks } from "./blocks.js";
 import { type Failure, PermanentError, UnknownOutcomeError } from "./errors.js";
 import { errorOf, failureOf, hasReason, isLeaseLost } from "./errors.js";
 import { DROPPED_KEY, type Difference, History, type Marks, type Outcome, PARKED_KEY } from "./history.js";
 import { type Recorded, type Role, SEPARATOR, isCommitment, likeness, noteKey } from "./history.js";
 import { Journal, type Writes } from "./journal.js";
+import { warnOfSessionLock } from "./lock.js";
 import type { Output } from "./output.js";
 import { type ClaimedTask, JournalState } from "./protocol.js";
 import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
@@ -26,6 +28,7 @@ import { type Wait, Waits } from "./waits.js";
 
 const LATE_CALL_MS = 5_000; // how long a replay waits for a branch that awaits something else
 const FAILURE_GRACE_MS = 5_000; // how long a failed attempt waits for its other steps
+const LOCKED_GRACE_MS = 300_000; // how long the end of a task waits for steps that hold a lock
 const LIVE = 2 ** 40; // new outcomes come after every journal position
 const { STEP, EFFECT_BEGUN, EFFECT_DONE, EFFECT_NOT_DONE } = JournalState;
 
@@ -42,7 +45,8 @@ export type Ending =
   | { type: "fail"; error: unknown }
   | { type: "release" | "park" | "gone"; reason: string };
 
-export type Request = { id: string; role: Role; args?: string | undefined } & (
+/** If the next attempt repeats this call because it has failed, it also repeats the call with the ID `repeats`. */
+export type Request = { id: string; role: Role; args?: string | undefined; repeats?: string } & (
   { key: string; perform: () => Buffer | Promise<Buffer>; retry?: RetryPolicy | undefined } | { wait: Wait }
 );
 
@@ -55,6 +59,8 @@ interface Call {
   calledIn: number;
   deliveredIn: number;
   moment: object;
+  /** The blocks of `ctx.lock` in which it was made. */
+  blocks: Block[];
   outcome?: Outcome;
   error?: Error;
   backoff?: Backoff | undefined;
@@ -68,7 +74,9 @@ export class Execution implements Owner {
   readonly timers = new Set<NodeJS.Timeout>();
   readonly rejections = new Map<object, unknown>();
   readonly unawaitedApprovals = new Set<{ name: string; moment: object }>();
+  readonly sessionLocks: Owner["sessionLocks"] = new Map();
   readonly journal: Journal;
+  readonly blocks: Blocks;
   readonly waits: Waits;
   readonly ended: Promise<Ending>;
   history = new History([]);
@@ -78,6 +86,7 @@ export class Execution implements Owner {
   readonly #unstarted: Call[] = [];
   readonly #running = new Set<Call>();
   readonly #mustFinish = new Set<object>();
+  readonly #performingLocked = new Set<Call>();
   readonly #lateCalls = new Map<string, object>();
   #burst: object | undefined; // stands for the current callback of the event loop
   #turns = 0;
@@ -90,7 +99,8 @@ export class Execution implements Owner {
   #returned: { value: unknown; moment: object } | { error: unknown; isOverdue?: boolean } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #controller: AbortController | undefined;
-  #abortReason = "";
+  #abortReason: string | undefined;
+  #postponed: Ending | undefined;
   #resolve!: (ending: Ending) => void;
 
   constructor(
@@ -106,12 +116,13 @@ export class Execution implements Owner {
     };
     this.journal = new Journal(claim, services.sessions, services.writes, host);
     this.waits = new Waits(claim, services.sessions, this.journal, host);
+    this.blocks = new Blocks(services.sessions, this.journal, host.onIdle);
     this.ended = new Promise((resolve) => (this.#resolve = resolve));
   }
 
   get abortSignal(): AbortSignal {
     if (!this.#controller) setMaxListeners(0, (this.#controller = new AbortController()).signal);
-    if (this.isOver) this.#controller.abort(new DOMException(this.#abortReason, "AbortError"));
+    if (this.#abortReason !== undefined) this.#abort(this.#abortReason);
     return this.#controller.signal;
   }
 
@@ -134,7 +145,9 @@ export class Execution implements Owner {
   }
 
   async start(handler: () => unknown): Promise<void> {
-    this.history = new History(await this.journal.load(this.claim));
+    const entries = await this.journal.load(this.claim);
+    this.history = new History(entries);
+    this.blocks.load(this.claim, entries);
     const invoke = async () => {
       try {
         this.#returned = { value: await handler(), moment: this.moment };
@@ -152,7 +165,6 @@ export class Execution implements Owner {
     if (this.isOver) return;
     this.isOver = true;
     if (this.#unsettled) noteAbandoned(this.claim.taskId);
-    this.#abortReason = "reason" in ending ? ending.reason : "the handler has ended";
     this.waits.close();
     clearTimeout(this.#timer);
     this.#resolve(ending);
@@ -160,7 +172,25 @@ export class Execution implements Owner {
     this.#calls.length = this.#ready.length = this.#unstarted.length = 0;
     this.history = new History([]);
     this.timers.clear();
+    this.#abort("reason" in ending ? ending.reason : "the handler has ended");
+  }
+
+  #abort(reason: string): void {
+    this.#abortReason ??= reason;
     this.#controller?.abort(new DOMException(this.#abortReason, "AbortError"));
+  }
+
+  /** The end of a task releases its locks, so the steps that still run under one are aborted and awaited first. */
+  #endAfterLockedSteps(ending: Ending): void {
+    if (!this.#performingLocked.size || this.isOver) {
+      this.end(ending);
+      return;
+    }
+    this.#isFinishing = true;
+    this.#postponed = ending;
+    this.#after(undefined);
+    this.#after(LOCKED_GRACE_MS, () => this.end(ending));
+    this.#abort("the handler has ended");
   }
 
   /** Ends the execution because of an error that the handler must not catch. */
@@ -212,6 +242,7 @@ export class Execution implements Owner {
         calledIn: this.#turns,
         deliveredIn: Infinity,
         moment: this.moment,
+        blocks: this.blocks.around(),
         settle: (outcome) => {
           this.#unsettled--;
           if ("failure" in outcome) reject((call.error = errorOf(outcome.failure)));
@@ -219,6 +250,10 @@ export class Execution implements Owner {
         },
       };
       this.#calls.push(call);
+      if (role !== "internal") {
+        for (const block of call.blocks) block.calls.push(call);
+        if (this.sessionLocks.size) warnOfSessionLock(this, this.claim, id, this.services.log);
+      }
       const { record } = call;
       const difference = record && this.history.checkRecorded(marks, record);
       if (difference) this.park(difference);
@@ -287,7 +322,7 @@ export class Execution implements Owner {
   #advance(): void {
     this.#advancedAt = performance.now();
     this.#isScheduled = false;
-    if (this.isOver || this.#isFinishing || this.waits.isSuspending) return;
+    if (this.isOver || this.#isFinishing || this.waits.isSuspending || this.blocks.isReleasing) return;
     const next = this.#ready.at(-1);
     if (!this.#returned && (next || this.#unstarted.length) && this.history.expectsCallBefore(next?.position ?? LIVE)) {
       this.#after(LATE_CALL_MS, () => this.history.stopExpecting());
@@ -301,7 +336,7 @@ export class Execution implements Owner {
       next.call.deliveredIn = this.#turns + 1;
       this.#takeTurn(next.call.marks.id, () => next.call.settle(next.call.outcome as Outcome));
     } else if (this.#returned) this.#finish(this.#returned);
-    else this.waits.check();
+    else if (!(this.waits.hasPending && this.#isIdle() && this.blocks.release("all"))) this.waits.check();
   }
 
   /** Starts the execution's timer unless it is running. Without a duration, stops it. */
@@ -324,18 +359,20 @@ export class Execution implements Owner {
     return !(isBusy || this.#isScheduled || this.#returned || this.#isFinishing || this.isOver || hasTimer(this));
   }
 
-  /** Returns false if the run was parked instead. */
+  /** Returns false if the run was parked instead, or must release a lock first. */
   #startCalls(): boolean {
     // The losers of a race need not run once the handler has ended.
     const calls = this.#unstarted
       .splice(0)
       .filter((call) => !this.#returned || call.marks.role !== "step" || this.#mustFinish.has(call));
-    for (const { record, marks, moment } of calls) {
-      if (record) continue;
-      const isWait = marks.role === "decision" || marks.role === "internal";
-      const difference = (isWait ? undefined : this.#skippedApproval(moment)) ?? this.history.checkNew(marks);
+    for (const call of calls) {
+      const difference = this.#lostLock(call) ?? (call.record ? undefined : this.#checkNew(call));
       if (!difference) continue;
       this.park(difference);
+      return false;
+    }
+    if (this.#releaseBefore(calls)) {
+      this.#unstarted.push(...calls);
       return false;
     }
     for (const call of calls) {
@@ -348,6 +385,29 @@ export class Execution implements Owner {
       else this.#beginStep(call, request);
     }
     return true;
+  }
+
+  #checkNew({ marks, moment }: Call): Difference | undefined {
+    const isWait = marks.role === "decision" || marks.role === "internal";
+    return (isWait ? undefined : this.#skippedApproval(moment)) ?? this.history.checkNew(marks);
+  }
+
+  #lostLock({ blocks, marks }: Call): Difference | undefined {
+    const block = this.blocks.obstacle(blocks, marks.role !== "internal");
+    if (!block) return undefined;
+    const from = this.#calls.find((call) => call.marks.id === block.id)?.record;
+    // The cluster and the command line recognize the beginning of this text.
+    const reason =
+      `the run no longer holds lock "${block.name}", and another holder may have changed what it read under it, so it ` +
+      "cannot continue inside that block. Check what the block has done so far. Then take the lock again and repeat " +
+      `the block's steps with \`coord task resolve ${this.claim.taskId} --rerun\`, or cancel the task`;
+    return from ? { reason, from } : { reason };
+  }
+
+  /** Returns whether locks are being released. After a result, `#finish` releases them, unless it parks the run. */
+  #releaseBefore(calls: Call[]): boolean {
+    if (this.#returned) return "error" in this.#returned && this.blocks.release("ended");
+    return this.blocks.release(calls.length ? "caught" : "awaited");
   }
 
   /** During its backoff, a step counts as a wait, so the task can be suspended. */
@@ -394,6 +454,7 @@ export class Execution implements Owner {
     const step = { id, isStarting: true, isRunning: true, hasReadKey: false };
     let outcome: Outcome;
     if (role === "effect") this.#openEffects++;
+    if (call.blocks.length && role === "step") this.#performingLocked.add(call);
     try {
       const pending = within({ owner: this, cause: id, step }, perform);
       step.isStarting = false;
@@ -402,6 +463,8 @@ export class Execution implements Owner {
       outcome = { failure: failureOf(error) };
     }
     step.isRunning = false;
+    if (this.#performingLocked.delete(call) && this.#postponed && !this.#performingLocked.size)
+      this.end(this.#postponed);
     if (step.hasReadKey && role === "step") call.marks.paid = true;
     try {
       // The outcome of an effect is accepted even after the lease has ended.
@@ -474,20 +537,25 @@ export class Execution implements Owner {
       for (const reason of this.rejections.values()) throw reason;
       const difference = this.#skippedApproval(returned.moment) ?? this.history.checkResult();
       if (difference) this.park(difference);
-      else this.end({ type: "complete", result: checkSize(toJson(returned.value, "the result"), "the result") });
+      else if (!this.blocks.release("all")) {
+        const result = checkSize(toJson(returned.value, "the result"), "the result");
+        this.#endAfterLockedSteps({ type: "complete", result });
+      }
     } catch (error) {
       this.#isFinishing = true;
       const dropped = this.#callsToRepeat(error);
       const item = { state: STEP, key: DROPPED_KEY + String(this.claim.fencingToken), outcome: toJson(dropped, "") };
-      if (dropped.length) this.journal.write([item], () => this.end({ type: "fail", error }));
-      else this.end({ type: "fail", error });
+      const fail = () => this.#endAfterLockedSteps({ type: "fail", error });
+      if (dropped.length) this.journal.write([item], fail);
+      else fail();
     }
   }
 
   /**
    * Returns the calls that the next attempt makes again: the failures that caused the error or after
    * which no step has succeeded, and the calls since then, which may depend on them. A failure stays
-   * if the handler has acted on it, as by a refund.
+   * if the handler has acted on it, as by a refund. A block that has released its lock is repeated
+   * only as a whole, and never for a failure inside it.
    */
   #callsToRepeat(error: unknown): string[] {
     const causes = new Set<unknown>([error]);
@@ -503,12 +571,15 @@ export class Execution implements Owner {
     const succeeded = lastTurnOf(
       (call) => call.marks.role === "step" && call.outcome !== undefined && !hasFailed(call),
     );
-    const failed = this.#calls.filter(
-      (call) =>
-        hasFailed(call) && call.deliveredIn > committed && (call.deliveredIn > succeeded || causes.has(call.error)),
-    );
+    const released = (call: Call) => call.blocks.filter((block) => this.blocks.isReleased(block));
+    const failed = this.#calls
+      .filter((call) => hasFailed(call) && call.deliveredIn > committed && !released(call).length)
+      .filter((call) => call.deliveredIn > succeeded || causes.has(call.error));
     const first = Math.min(...failed.map((call) => call.deliveredIn));
     const later = this.#calls.filter((call) => call.calledIn >= first && call.marks.role !== "internal");
-    return [...new Set([...failed, ...later])].map((call) => call.marks.id);
+    const laterIds = new Set(later.map((call) => call.marks.id));
+    const repeatable = later.filter((call) => released(call).every((block) => laterIds.has(block.id)));
+    const ids = [...failed, ...repeatable].map((call) => call.marks.id);
+    return [...new Set([...ids, ...failed.flatMap((call) => call.request.repeats ?? [])])];
   }
 }

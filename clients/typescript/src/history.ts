@@ -242,7 +242,8 @@ export class History {
     if (keep.length && !this.#unreached.has(from.id)) note.pairs.push({ call: from.id, recorded: from.number });
     for (const { number, state, key, signal, marks } of this.#entries) {
       const isWait = state === JournalState.WAITED || state === JournalState.TIMED_OUT;
-      if (number < from.number || !(marks || isWait) || signal.startsWith("$task:")) continue;
+      // The end of a child and the answer for a lock are sent only once.
+      if (number < from.number || !(marks || isWait) || /^\$(task|lock):/.test(signal)) continue;
       const role = marks && (JSON.parse(marks) as Marks).role;
       if (role === "effect" || role === "child") note.passes.push(number);
       else if (!key.startsWith("child ")) note.drop.push(number);

@@ -4,6 +4,7 @@ export type { ClientOptions } from "./credentials.js";
 export {
   ApprovalRejectedError,
   CoordError,
+  DeadlockError,
   PermanentError,
   StepError,
   TaskFailedError,
@@ -11,7 +12,7 @@ export {
   UnknownOutcomeError,
 } from "./errors.js";
 export type { OutputEvent } from "./follow.js";
-export type { Lock } from "./lock.js";
+export type { Lock, LockGrant, LockOptions } from "./lock.js";
 export type { RetryOptions } from "./retrying.js";
 export type { Run } from "./run.js";
 export type { TaskOptions } from "./submission.js";

@@ -2,6 +2,8 @@
 
 import { CoordError, TimeoutError } from "./errors.js";
 import * as pb from "./protocol.js";
+/** @internal */
+import type { Owner } from "./scope.js";
 import { currentScope, within } from "./scope.js";
 import { PROCESS_NAME, Session } from "./session.js";
 /** @internal */
@@ -17,7 +19,43 @@ export interface Lock {
   release(): Promise<void>;
 }
 
+/** The lock of a run, inside a block of `ctx.lock`. */
+export interface LockGrant {
+  readonly name: string;
+  readonly shared: boolean;
+  /** Read it inside a step. It increases with every grant of the lock, and whenever a worker continues the run. */
+  readonly fencingToken: bigint;
+}
+
+export interface LockOptions {
+  /** Share the lock with other such holders, as readers do. */
+  shared?: boolean;
+  /** How long to wait for the lock. 0 does not wait. Default: indefinitely. */
+  waitMs?: number;
+}
+
 const MAX_WAIT_MS = 60_000;
+const warned = new Set<string>(); // task names
+
+/**
+ * Warns, once for each task name, if a handler makes a durable call while it holds such a lock.
+ * @internal
+ */
+export function warnOfSessionLock(
+  { sessionLocks }: Owner,
+  { taskId, type }: pb.ClaimedTask,
+  call: string,
+  log: (message: string) => void,
+): void {
+  const [lock] = [...sessionLocks].find(([, step]) => !step?.isRunning) ?? [];
+  if (!lock || warned.has(type)) return;
+  warned.add(type);
+  log(
+    `task ${taskId} ("${type}") holds lock "${lock.name}" from client.lock around ${call}. That lock belongs to a ` +
+      "session, so a replay reuses outcomes from before another holder had it. Use ctx.lock, which belongs to the " +
+      "run, or acquire and release the lock within one step",
+  );
+}
 
 /** @internal */
 export async function acquire(transport: Transport, name: string, waitMs: number, ttlMs: number): Promise<Lock> {
@@ -34,6 +72,8 @@ export async function acquire(transport: Transport, name: string, waitMs: number
       );
       if (!acquired) continue;
       const lock = within(undefined, () => hold(session, name, fencingToken, ttlMs));
+      scope?.owner.sessionLocks.set(lock, scope.step);
+      lock.abortSignal.addEventListener("abort", () => scope?.owner.sessionLocks.delete(lock));
       if (scope && !scope.step) {
         // A handler that is suspended or has lost its task never reaches its `finally`.
         if (scope.owner.isOver) await lock.release();

@@ -19,6 +19,8 @@ export interface Owner {
   answeredAt: number;
   /** The rejections that the handler has not handled so far. */
   readonly rejections: Map<object, unknown>;
+  /** The locks from `client.lock` that it holds, each with the step that has acquired it. */
+  readonly sessionLocks: Map<{ name: string }, Scope["step"]>;
   /** Set once the handler can no longer affect the task. */
   readonly isOver: boolean;
 }

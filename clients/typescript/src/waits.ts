@@ -14,6 +14,7 @@ const POLL_MS = 250;
 const MIN_SUSPENSION_MS = 50;
 const MAX_SUSPENSION_MS = 365 * 86_400_000;
 const MAX_SHOWN_SIGNALS = 16;
+const FROM_RUNS = /^\$(lock|task|workflow):/;
 const NO_SIGNAL = "agentnode.no-signal"; // polling for it records a timeout
 
 export interface Wait {
@@ -49,6 +50,10 @@ export class Waits {
     private readonly host: Host,
   ) {
     this.#signalsKnownUntil = Number(claim.clusterTimeMs);
+  }
+
+  get hasPending(): boolean {
+    return this.#pending.size > 0;
   }
 
   /** Returns an estimate of cluster time. */
@@ -150,9 +155,11 @@ export class Waits {
     const leftMs = this.#leftMs();
     if (leftMs <= 0 || this.#firstDue() || !this.host.isIdle()) return;
     this.isSuspending = true;
+    // The cluster can take a run for deadlocked if it lists only locks and other runs, so those come last.
+    const signals = this.#signals().sort((one, other) => Number(FROM_RUNS.test(one)) - Number(FROM_RUNS.test(other)));
     const { ended } = await this.sessions.write(pb.Waits.method.suspend, {
       ...this.journal.lease,
-      signals: this.#signals().slice(0, MAX_SHOWN_SIGNALS),
+      signals: signals.slice(0, MAX_SHOWN_SIGNALS),
       timeoutMs: leftMs === Infinity ? undefined : BigInt(Math.min(leftMs, MAX_SUSPENSION_MS)),
       journalLength: BigInt(this.journal.length),
     });

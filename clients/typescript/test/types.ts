@@ -12,6 +12,9 @@ const parent = task({ name: "parent" }, async (ctx) => {
   const length: number = await ctx.retrying({ maxAttempts: 5 }, () => ctx.step("length", () => 1));
   // @ts-expect-error The option is called maxAttempts.
   await ctx.retrying({ attempts: 5 }, () => ctx.now("now"));
+  const token: string = await ctx.lock("a", { shared: true }, (grant) => ctx.step("b", () => `${grant.fencingToken}`));
+  // @ts-expect-error The option is called waitMs.
+  await ctx.lock(token, { timeoutMs: 5 }, () => ctx.now("now"));
   return sum + length;
 });
 

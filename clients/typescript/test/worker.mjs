@@ -60,6 +60,17 @@ const handlers = {
     const options = { maxAttempts: 4, backoffInitialMs: 1 };
     return ctx.retrying(options, () => ctx.step("charge", charge)).catch((error) => error.message);
   },
+  increment: (ctx, name) =>
+    ctx.lock(name, async (grant) => {
+      const count = await ctx.step("read", async () => Number((await client.get(name))?.value ?? 0));
+      await ctx.waitFor("go");
+      await ctx.step("write", (value) => client.put(name, String(value), { fence: grant }), count + 1);
+      return count + 1;
+    }),
+  crowded(ctx, name) {
+    const waiters = Array.from({ length: 16 }, () => ctx.lock(name, () => null));
+    return Promise.all([...waiters, ctx.waitFor("begin").then(() => ctx.waitFor("go"))]);
+  },
   block(ctx, ms) {
     note("blocking");
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, edition === 1 ? ms : 0);

@@ -11,13 +11,15 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { RequestHeader, ResponseHeader } from "./common_pb.js";
 import { file_coord_v1_common } from "./common_pb.js";
+import type { JournalCall, JournalEntry } from "./journal_pb.js";
+import { file_coord_v1_journal } from "./journal_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file coord/v1/lock.proto.
  */
 export const file_coord_v1_lock: GenFile = /*@__PURE__*/
-  fileDesc("ChNjb29yZC92MS9sb2NrLnByb3RvEghjb29yZC52MSJ8ChJBY3F1aXJlTG9ja1JlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIMCgRuYW1lGAIgASgJEg4KBmhvbGRlchgDIAEoCRIOCgZ0dGxfbXMYBCABKAQSDwoHd2FpdF9tcxgFIAEoBCKwAQoTQWNxdWlyZUxvY2tSZXNwb25zZRIoCgZoZWFkZXIYASABKAsyGC5jb29yZC52MS5SZXNwb25zZUhlYWRlchIQCghhY3F1aXJlZBgCIAEoCBIVCg1mZW5jaW5nX3Rva2VuGAMgASgEEiAKBGxvY2sYBCABKAsyEi5jb29yZC52MS5Mb2NrSW5mbxIPCgZxdWV1ZWQY/wEgASgIEhMKCmdlbmVyYXRpb24YgAIgASgEIlIKCkxvY2tXYWl0ZXISEgoKc2Vzc2lvbl9pZBgBIAEoBBIOCgZob2xkZXIYAiABKAkSDgoGdGlja2V0GAMgASgEEhAKB3Blcm1pdHMY/wEgASgNIn0KCkxvY2tIb2xkZXISEgoKc2Vzc2lvbl9pZBgBIAEoBBIOCgZob2xkZXIYAiABKAkSFQoNZmVuY2luZ190b2tlbhgDIAEoBBIPCgdwZXJtaXRzGAQgASgNEg0KBXZhbHVlGAUgASgMEhQKDHJlbWFpbmluZ19tcxgGIAEoBCKpAgoITG9ja0luZm8SDAoEbmFtZRgBIAEoCRIMCgRoZWxkGAIgASgIEhIKCnNlc3Npb25faWQYAyABKAQSDgoGaG9sZGVyGAQgASgJEhUKDWZlbmNpbmdfdG9rZW4YBSABKAQSFAoMcmVtYWluaW5nX21zGAYgASgEEiUKB3dhaXRlcnMYByADKAsyFC5jb29yZC52MS5Mb2NrV2FpdGVyEhQKDHdhaXRlcl9jb3VudBgIIAEoBBINCgRraW5kGP8BIAEoCRImCgdob2xkZXJzGIACIAMoCzIULmNvb3JkLnYxLkxvY2tIb2xkZXISFQoMaG9sZGVyX2NvdW50GIECIAEoDRIOCgVsaW1pdBiCAiABKA0SFQoMcGVybWl0c191c2VkGIMCIAEoDSJYCg5HZXRMb2NrUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC21heF93YWl0ZXJzGAIgASgNEhQKDGFmdGVyX3RpY2tldBgDIAEoBBINCgRraW5kGP8BIAEoCSJzCg9HZXRMb2NrUmVzcG9uc2USKAoGaGVhZGVyGAEgASgLMhguY29vcmQudjEuUmVzcG9uc2VIZWFkZXISIAoEbG9jaxgCIAEoCzISLmNvb3JkLnYxLkxvY2tJbmZvEhQKDG1vcmVfd2FpdGVycxgDIAEoCDKLAQoFTG9ja3MSRgoHQWNxdWlyZRIcLmNvb3JkLnYxLkFjcXVpcmVMb2NrUmVxdWVzdBodLmNvb3JkLnYxLkFjcXVpcmVMb2NrUmVzcG9uc2USOgoDR2V0EhguY29vcmQudjEuR2V0TG9ja1JlcXVlc3QaGS5jb29yZC52MS5HZXRMb2NrUmVzcG9uc2VCKgoIY29vcmQudjFCBExvY2taGGNvb3JkcGIvY29vcmQvdjE7Y29vcmR2MWIGcHJvdG8z", [file_coord_v1_common]);
+  fileDesc("ChNjb29yZC92MS9sb2NrLnByb3RvEghjb29yZC52MSJ8ChJBY3F1aXJlTG9ja1JlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIMCgRuYW1lGAIgASgJEg4KBmhvbGRlchgDIAEoCRIOCgZ0dGxfbXMYBCABKAQSDwoHd2FpdF9tcxgFIAEoBCKwAQoTQWNxdWlyZUxvY2tSZXNwb25zZRIoCgZoZWFkZXIYASABKAsyGC5jb29yZC52MS5SZXNwb25zZUhlYWRlchIQCghhY3F1aXJlZBgCIAEoCBIVCg1mZW5jaW5nX3Rva2VuGAMgASgEEiAKBGxvY2sYBCABKAsyEi5jb29yZC52MS5Mb2NrSW5mbxIPCgZxdWV1ZWQY/wEgASgIEhMKCmdlbmVyYXRpb24YgAIgASgEIlIKCkxvY2tXYWl0ZXISEgoKc2Vzc2lvbl9pZBgBIAEoBBIOCgZob2xkZXIYAiABKAkSDgoGdGlja2V0GAMgASgEEhAKB3Blcm1pdHMY/wEgASgNIn0KCkxvY2tIb2xkZXISEgoKc2Vzc2lvbl9pZBgBIAEoBBIOCgZob2xkZXIYAiABKAkSFQoNZmVuY2luZ190b2tlbhgDIAEoBBIPCgdwZXJtaXRzGAQgASgNEg0KBXZhbHVlGAUgASgMEhQKDHJlbWFpbmluZ19tcxgGIAEoBCKpAgoITG9ja0luZm8SDAoEbmFtZRgBIAEoCRIMCgRoZWxkGAIgASgIEhIKCnNlc3Npb25faWQYAyABKAQSDgoGaG9sZGVyGAQgASgJEhUKDWZlbmNpbmdfdG9rZW4YBSABKAQSFAoMcmVtYWluaW5nX21zGAYgASgEEiUKB3dhaXRlcnMYByADKAsyFC5jb29yZC52MS5Mb2NrV2FpdGVyEhQKDHdhaXRlcl9jb3VudBgIIAEoBBINCgRraW5kGP8BIAEoCRImCgdob2xkZXJzGIACIAMoCzIULmNvb3JkLnYxLkxvY2tIb2xkZXISFQoMaG9sZGVyX2NvdW50GIECIAEoDRIOCgVsaW1pdBiCAiABKA0SFQoMcGVybWl0c191c2VkGIMCIAEoDSJYCg5HZXRMb2NrUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC21heF93YWl0ZXJzGAIgASgNEhQKDGFmdGVyX3RpY2tldBgDIAEoBBINCgRraW5kGP8BIAEoCSJzCg9HZXRMb2NrUmVzcG9uc2USKAoGaGVhZGVyGAEgASgLMhguY29vcmQudjEuUmVzcG9uc2VIZWFkZXISIAoEbG9jaxgCIAEoCzISLmNvb3JkLnYxLkxvY2tJbmZvEhQKDG1vcmVfd2FpdGVycxgDIAEoCCKgAQoQRW50ZXJMb2NrUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEiMKBGNhbGwYAiABKAsyFS5jb29yZC52MS5Kb3VybmFsQ2FsbBIMCgRuYW1lGAMgASgJEg4KBnNoYXJlZBgEIAEoCBIUCgd3YWl0X21zGAUgASgESACIAQFCCgoIX3dhaXRfbXMiZwoRRW50ZXJMb2NrUmVzcG9uc2USKAoGaGVhZGVyGAEgASgLMhguY29vcmQudjEuUmVzcG9uc2VIZWFkZXISKAoIcmVjb3JkZWQYAiABKAsyFi5jb29yZC52MS5Kb3VybmFsRW50cnkibgoPRXhpdExvY2tSZXF1ZXN0EicKBmhlYWRlchgBIAEoCzIXLmNvb3JkLnYxLlJlcXVlc3RIZWFkZXISIwoEY2FsbBgCIAEoCzIVLmNvb3JkLnYxLkpvdXJuYWxDYWxsEg0KBWJsb2NrGAMgASgEImYKEEV4aXRMb2NrUmVzcG9uc2USKAoGaGVhZGVyGAEgASgLMhguY29vcmQudjEuUmVzcG9uc2VIZWFkZXISKAoIcmVjb3JkZWQYAiABKAsyFi5jb29yZC52MS5Kb3VybmFsRW50cnkyjAIKBUxvY2tzEkYKB0FjcXVpcmUSHC5jb29yZC52MS5BY3F1aXJlTG9ja1JlcXVlc3QaHS5jb29yZC52MS5BY3F1aXJlTG9ja1Jlc3BvbnNlEjoKA0dldBIYLmNvb3JkLnYxLkdldExvY2tSZXF1ZXN0GhkuY29vcmQudjEuR2V0TG9ja1Jlc3BvbnNlEkAKBUVudGVyEhouY29vcmQudjEuRW50ZXJMb2NrUmVxdWVzdBobLmNvb3JkLnYxLkVudGVyTG9ja1Jlc3BvbnNlEj0KBEV4aXQSGS5jb29yZC52MS5FeGl0TG9ja1JlcXVlc3QaGi5jb29yZC52MS5FeGl0TG9ja1Jlc3BvbnNlQioKCGNvb3JkLnYxQgRMb2NrWhhjb29yZHBiL2Nvb3JkL3YxO2Nvb3JkdjFiBnByb3RvMw", [file_coord_v1_common, file_coord_v1_journal]);
 
 /**
  * @generated from message coord.v1.AcquireLockRequest
@@ -347,6 +349,116 @@ export const GetLockResponseSchema: GenMessage<GetLockResponse> = /*@__PURE__*/
   messageDesc(file_coord_v1_lock, 6);
 
 /**
+ * @generated from message coord.v1.EnterLockRequest
+ */
+export type EnterLockRequest = Message<"coord.v1.EnterLockRequest"> & {
+  /**
+   * @generated from field: coord.v1.RequestHeader header = 1;
+   */
+  header?: RequestHeader | undefined;
+
+  /**
+   * @generated from field: coord.v1.JournalCall call = 2;
+   */
+  call?: JournalCall | undefined;
+
+  /**
+   * @generated from field: string name = 3;
+   */
+  name: string;
+
+  /**
+   * @generated from field: bool shared = 4;
+   */
+  shared: boolean;
+
+  /**
+   * Absent = wait indefinitely; 0 = do not wait.
+   *
+   * @generated from field: optional uint64 wait_ms = 5;
+   */
+  waitMs?: bigint | undefined;
+};
+
+/**
+ * Describes the message coord.v1.EnterLockRequest.
+ * Use `create(EnterLockRequestSchema)` to create a new message.
+ */
+export const EnterLockRequestSchema: GenMessage<EnterLockRequest> = /*@__PURE__*/
+  messageDesc(file_coord_v1_lock, 7);
+
+/**
+ * @generated from message coord.v1.EnterLockResponse
+ */
+export type EnterLockResponse = Message<"coord.v1.EnterLockResponse"> & {
+  /**
+   * @generated from field: coord.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader | undefined;
+
+  /**
+   * @generated from field: coord.v1.JournalEntry recorded = 2;
+   */
+  recorded?: JournalEntry | undefined;
+};
+
+/**
+ * Describes the message coord.v1.EnterLockResponse.
+ * Use `create(EnterLockResponseSchema)` to create a new message.
+ */
+export const EnterLockResponseSchema: GenMessage<EnterLockResponse> = /*@__PURE__*/
+  messageDesc(file_coord_v1_lock, 8);
+
+/**
+ * @generated from message coord.v1.ExitLockRequest
+ */
+export type ExitLockRequest = Message<"coord.v1.ExitLockRequest"> & {
+  /**
+   * @generated from field: coord.v1.RequestHeader header = 1;
+   */
+  header?: RequestHeader | undefined;
+
+  /**
+   * @generated from field: coord.v1.JournalCall call = 2;
+   */
+  call?: JournalCall | undefined;
+
+  /**
+   * @generated from field: uint64 block = 3;
+   */
+  block: bigint;
+};
+
+/**
+ * Describes the message coord.v1.ExitLockRequest.
+ * Use `create(ExitLockRequestSchema)` to create a new message.
+ */
+export const ExitLockRequestSchema: GenMessage<ExitLockRequest> = /*@__PURE__*/
+  messageDesc(file_coord_v1_lock, 9);
+
+/**
+ * @generated from message coord.v1.ExitLockResponse
+ */
+export type ExitLockResponse = Message<"coord.v1.ExitLockResponse"> & {
+  /**
+   * @generated from field: coord.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader | undefined;
+
+  /**
+   * @generated from field: coord.v1.JournalEntry recorded = 2;
+   */
+  recorded?: JournalEntry | undefined;
+};
+
+/**
+ * Describes the message coord.v1.ExitLockResponse.
+ * Use `create(ExitLockResponseSchema)` to create a new message.
+ */
+export const ExitLockResponseSchema: GenMessage<ExitLockResponse> = /*@__PURE__*/
+  messageDesc(file_coord_v1_lock, 10);
+
+/**
  * @generated from service coord.v1.Locks
  */
 export const Locks: GenService<{
@@ -368,6 +480,29 @@ export const Locks: GenService<{
     methodKind: "unary";
     input: typeof GetLockRequestSchema;
     output: typeof GetLockResponseSchema;
+  },
+  /**
+   * Requests a lock that belongs to a task, which the caller must hold, and begins a block. The
+   * entry's detail has the number of the `block`. Its outcome is JSON: a `fencing_token`, or
+   * `refused` ("timeout" or "deadlock") with a `message`, or neither if the block is queued. The
+   * signal that the entry names then brings one of the two. Each claim renews the token.
+   *
+   * @generated from rpc coord.v1.Locks.Enter
+   */
+  enter: {
+    methodKind: "unary";
+    input: typeof EnterLockRequestSchema;
+    output: typeof EnterLockResponseSchema;
+  },
+  /**
+   * Ends a block: releases its lock, or leaves the queue. The caller must hold the task.
+   *
+   * @generated from rpc coord.v1.Locks.Exit
+   */
+  exit: {
+    methodKind: "unary";
+    input: typeof ExitLockRequestSchema;
+    output: typeof ExitLockResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_coord_v1_lock, 0);
