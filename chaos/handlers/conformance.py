@@ -15,6 +15,7 @@ from agentnode import (
     Context,
     PermanentError,
     TaskFailedError,
+    TaskLockGrant,
     UnfinishedSideEffectError,
     WaitTimeoutError,
     current_context,
@@ -45,6 +46,7 @@ async def parts(_: Any) -> list[str]:
     return [
         *("tasks", "leases", "failover", "concurrency", "blocking", "cancellation", "draining"),
         *("output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay"),
+        "locks",
     ]
 
 
@@ -157,3 +159,15 @@ async def planned(ctx: Context, _: Any) -> None:
             await ctx.approve("review", "text")
         else:
             await ctx.once(report, name, key=name)
+
+
+@agent.task()
+async def locked(ctx: Context, name: str) -> str:
+    async with ctx.lock(name) as grant:
+        read = await ctx.step(report, "read")
+        written = await ctx.step(_write, read, grant)
+    return await report("after", written)
+
+
+async def _write(read: str, grant: TaskLockGrant) -> str:
+    return await report("write", [read, str(grant.fencing_token)])

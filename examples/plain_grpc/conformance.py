@@ -31,7 +31,7 @@ def report(run: Run, point: str, value: Any = None) -> Any:
 def parts(run: Run, _: Any) -> list[str]:
     return [
         *("tasks", "leases", "failover", "blocking"),
-        *("cancellation", "draining", "steps", "effects"),
+        *("cancellation", "draining", "steps", "effects", "locks"),
     ]
 
 
@@ -74,10 +74,19 @@ def effect(run: Run, _: Any) -> Any:
     return outcome
 
 
+def locked(run: Run, name: str) -> Any:
+    with run.lock(name) as fence:
+        read = run.step("read", lambda: report(run, "read"))
+        token = str(fence["fencing_token"])
+        written = run.step("write", lambda: report(run, "write", [read, token]))
+    return report(run, "after", written)
+
+
 if __name__ == "__main__":
+    handlers = parts, echo, work, refuse, block, patient, steps, effect, locked
     serve(
         os.environ["COORD_ENDPOINTS"].split(","),
         "conformance",
-        {one.__name__: one for one in (parts, echo, work, refuse, block, patient, steps, effect)},
+        {one.__name__: one for one in handlers},
         lease_ms=int(os.environ["CONFORMANCE_LEASE_MS"]),
     )

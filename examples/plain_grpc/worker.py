@@ -14,7 +14,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any
 
 import grpc
@@ -27,6 +27,7 @@ from coord.v1 import (
     scheduling_pb2,
     session_pb2,
     task_pb2,
+    wait_pb2,
 )
 from coord.v1.fence_pb2_grpc import FencesStub
 from coord.v1.journal_pb2_grpc import JournalStub
@@ -34,8 +35,10 @@ from coord.v1.lock_pb2_grpc import LocksStub
 from coord.v1.scheduling_pb2_grpc import SchedulingStub
 from coord.v1.session_pb2_grpc import SessionsStub
 from coord.v1.task_pb2_grpc import TasksStub
+from coord.v1.wait_pb2_grpc import WaitsStub
 
 DIALECT = "example"  # only workers with this name continue the runs that this one begins
+LOST_LOCK = "the replay differs from the journal: the run no longer holds lock"
 CALL_TIMEOUT_S = 3
 POLL_MS = 2_000
 MIN_SESSION_MS = 30_000
@@ -56,6 +59,10 @@ class ClusterError(Exception):
 
 class PermanentError(Exception):
     """A handler raises this if another attempt cannot help."""
+
+
+class Stopped(BaseException):
+    """Unwinds a handler whose task is suspended or parked."""
 
 
 def reason_of(error: grpc.RpcError) -> str:
@@ -127,6 +134,8 @@ class Run:
         self._session = session
         self._lease = {"task_id": task.task_id, "fencing_token": task.fencing_token}
         self._steps: dict[str, bytes] = {}
+        self._recorded: set[str] = set()  # the keys in the journal
+        self._missing_lock = ""  # set inside a block whose lock was lost or released
         self._counts: Counter[str] = Counter()
 
     def execute(self, handler: Handler) -> None:
@@ -138,6 +147,8 @@ class Run:
                 item = {**self._lease, "result": result.encode()}
                 request = task_pb2.CompleteRequest(items=[item])
                 only_result(self._session.write(TasksStub, "Complete", request))
+        except Stopped:
+            pass
         except Exception as error:
             text = f"{type(error).__name__}: {error}"[:2_000]
             print(self.task.task_id, text, flush=True)
@@ -153,6 +164,7 @@ class Run:
         """Return the recorded outcome of a step, or else run it and record its outcome."""
         key = self._key(name)
         if key not in self._steps:
+            self._check_locks(key)
             if self.lost.is_set():
                 raise ClusterError("STALE_FENCING_TOKEN", "the lease is lost")
             outcome = json.dumps(function()).encode()
@@ -164,6 +176,7 @@ class Run:
     def once(self, name: str, function: Callable[[], Any]) -> Any:
         """Run a side effect at most once, and return its outcome."""
         key = self._key(name)
+        self._check_locks(key)
         request = self._entry(journal_pb2.JOURNAL_STATE_EFFECT_BEGUN, key)
         result = only_result(self._session.write(JournalStub, "Write", request))
         if result.HasField("known"):
@@ -178,22 +191,49 @@ class Run:
 
     @contextmanager
     def lock(self, name: str) -> Iterator[dict[str, Any]]:
-        """Hold a lock, and yield the fence that proves it."""
-        request = lock_pb2.AcquireLockRequest(name=name, wait_ms=POLL_MS)
-        while not (grant := self._session.write(LocksStub, "Acquire", request)).acquired:
-            pass
-        fence = {"name": name, "fencing_token": grant.fencing_token}
+        """Hold a lock that belongs to the task, and yield the fence that proves it. After an
+        exception the task keeps it, for its next attempt or until it ends."""
+        key = self._key(f"lock {name}")
+        self._check_locks(key)
+        request = lock_pb2.EnterLockRequest(call={**self._lease, "key": key}, name=name)
+        entry = self._session.write(LocksStub, "Enter", request).recorded
+        answer = json.loads(entry.outcome) or self._wait(entry.signal)
+        if "refused" in answer:
+            raise PermanentError(answer["message"])
+        block = json.loads(entry.detail)["block"]
+        renewed = {one.block: one.fencing_token for one in self.task.handover.locks}
+        outer = self._missing_lock
+        if block not in renewed and entry.fencing_token != self.task.fencing_token:
+            self._missing_lock = name
         try:
-            yield fence
+            token = max(answer["fencing_token"], renewed.get(block, 0))
+            yield {"name": name, "fencing_token": token}
         finally:
-            with suppress(ClusterError):  # the lock is already lost
-                self._session.write(LocksStub, "Release", lock_pb2.ReleaseLockRequest(**fence))
+            self._missing_lock = outer
+        call = {**self._lease, "key": f"unlock {name}\x1funlocked;{block}"}
+        self._session.write(LocksStub, "Exit", lock_pb2.ExitLockRequest(call=call, block=block))
 
     def put(self, key: str, value: str, fence: dict[str, Any]) -> None:
         """Write a key, provided that this worker still holds both the task and the lock."""
         put = {"request_put": {"key": key.encode(), "value": value.encode()}}
         request = fence_pb2.FencedTxnRequest(fences=[self._lease, fence], txn={"success": [put]})
         self._session.write(FencesStub, "Txn", request)
+
+    def _wait(self, name: str) -> Any:
+        """Return the value of a signal, or suspend the task until it arrives."""
+        request = wait_pb2.SuspendRequest(**self._lease, key=name, signals=[name])
+        response = self._session.write(WaitsStub, "Suspend", request)
+        if not response.HasField("ended"):
+            raise Stopped
+        return json.loads(response.ended.outcome)
+
+    def _check_locks(self, key: str) -> None:
+        """Park the run instead of making a new call that depends on outdated reads."""
+        if self._missing_lock and key not in self._recorded:
+            reason = f"{LOST_LOCK} {self._missing_lock!r}. Cancel the task, and submit it again"
+            item = {**self._lease, "reason": reason, "rejected_by": DIALECT}
+            self._session.write(TasksStub, "Release", task_pb2.ReleaseRequest(items=[item]))
+            raise Stopped
 
     def _key(self, name: str) -> str:
         self._counts[name] += 1
@@ -210,6 +250,7 @@ class Run:
             page = self._session.cluster.call(JournalStub, "Read", request)
             for entry in page.entries:
                 request.after_number = entry.number
+                self._recorded.add(entry.key)
                 if entry.state == journal_pb2.JOURNAL_STATE_STEP:
                     self._steps[entry.key] = entry.outcome
             more = page.more
@@ -275,7 +316,7 @@ def publish(run: Run, text: str) -> dict[str, int]:
     """Count the words of a text, publish the count under a lock, and announce it once."""
     words = run.step("count", lambda: len(text.split()))
     with run.lock("report") as fence:
-        run.put("report/words", str(words), fence)
+        run.step("publish", lambda: run.put("report/words", str(words), fence))
     run.once("announce", lambda: print(f"published {words} words", flush=True))
     return {"words": words}
 

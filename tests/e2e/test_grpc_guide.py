@@ -33,7 +33,7 @@ def job(run, number):
     if number == 0:
         sys.stdin.readline()
     with run.lock("failover") as fence:
-        run.put("failover/last", str(number), fence)
+        run.step("put", lambda: run.put("failover/last", str(number), fence))
     if number == 1 and run.task.attempt == 1:
         raise OSError("try again")
     return number

@@ -69,6 +69,7 @@ _LEASE = 'self._lease = {"task_id": task.task_id, "fencing_token": task.fencing_
 _RESULT = 'item = {**self._lease, "result": result.encode()}'
 _NEXT_NODE = "self._current = (index + 1) % len(self._channels)"
 _BEGIN = 'result = only_result(self._session.write(JournalStub, "Write", request))'
+_EXIT = 'self._session.write(LocksStub, "Exit"'
 _RETRYABLE = "not isinstance(error, PermanentError)"
 IN_THREADS = {
     _EXECUTE: "threading.Thread(target=Run(session, tasks[0]).execute, "
@@ -353,4 +354,28 @@ BUGS = (
     ),
     Bug("a replay skips an approval", "skipped-approval", 'reported "publish"', patch=_UNCHECKED),
     Bug("a replay replaces an effect", "replaced-effect", 'reported "transfer"', patch=_UNCHECKED),
+    Bug(
+        "a queued block is entered",
+        "lock-queue",
+        'while its lock is taken, but .* reported "read"',
+        {"self._wait(entry.signal)": '{"fencing_token": 1}'},
+    ),
+    Bug(
+        "a failed attempt releases its lock",
+        "lock-retry",
+        'to hold the lock "retry", but it is free',
+        {"= outer\n        call": "= outer\n            call", _EXIT: f"    {_EXIT}"},
+    ),
+    Bug(
+        "a retry uses the recorded token of its lock",
+        "lock-retry",
+        "a write with the read and the token .* in the next attempt",
+        {"renewed.get(block, 0)": "0"},
+    ),
+    Bug(
+        "a run continues without its lock",
+        "lost-lock",
+        'lost its lock, but .* reported "write"',
+        {"self._missing_lock = name": "pass"},
+    ),
 )
