@@ -24,7 +24,6 @@ from contextlib import (
     AbstractContextManager,
     asynccontextmanager,
     contextmanager,
-    nullcontext,
 )
 from datetime import datetime
 from functools import cached_property
@@ -862,11 +861,6 @@ class TaskContext(BaseContext):
         except RuntimeError:
             work.close()
             raise
-        locks = self._run.locks
-        with nullcontext() if locks is None else locks.calling():
-            return self._wait_on_loop(work)
-
-    def _wait_on_loop(self, work: Coroutine[Any, Any, _T]) -> _T:
         try:
             future = asyncio.run_coroutine_threadsafe(work, self._services.loop)
         except RuntimeError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 import threading
 from collections.abc import Callable, Container, Iterator
 from contextvars import ContextVar
@@ -32,11 +33,13 @@ from coord.client.journal_types import (
     JournalCall,
 )
 from coord.client.primitives.run_locks import exit_lock
+from coord.common import clock
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
 _OUTLAST_S: Final = 300
-_BUSY_S: Final = 10.0  # how long a block that awaits no durable call delays a suspension
-_POLL_S: Final = 0.05
+_BUSY_S: Final = (
+    10.0  # how long a block that awaits no durable call delays a suspension for a signal
+)
 _UNKNOWN: Final = "a removed block"
 _LOST: Final = (
     LOST_LOCK + " {name!r} of entry {entry}, and another holder may have changed"
@@ -116,7 +119,8 @@ class Locks:
         self._open: dict[Block, None] = {}
         self._acting: set[object] = set()
         self._deferred: list[Block] = []
-        self._delayed_s = 0.0  # for a busy block, since the last call began
+        self._ending: set[Block] = set()  # between `end` and `release`
+        self._busy_since_s = math.inf  # the first try to suspend since a call began
         self._releasing: set[asyncio.Task[None]] = set()
 
     @classmethod
@@ -154,6 +158,7 @@ class Locks:
         """Note that the handler has left a block. `release` must follow."""
         block.has_ended.set()
         block.is_left_by_task = block.task is _current_task()
+        self._ending.add(block)
         self._open.pop(block, None)
         _around.set(tuple(one for one in _around.get() if one is not block))
 
@@ -244,8 +249,8 @@ class Locks:
 
     @contextlib.contextmanager
     def calling(self) -> Iterator[None]:
-        """Enclose a new call of a coroutine, or the time in which a thread waits for the loop."""
-        blocks, call, self._delayed_s = self._around(), object(), 0.0
+        """Enclose a new call."""
+        blocks, call, self._busy_since_s = self._around(), object(), math.inf
         for block in blocks:
             block.calls.add(call)
         try:
@@ -264,6 +269,7 @@ class Locks:
         """Release the lock of a block that has ended. After an exception that waits, because the
         attempt may fail and its retry needs the lock. So it does in a replay that may yet park."""
         run = self._run
+        self._ending.discard(block)
         if block.number in run.history.unlocked:
             run.make_final(block.failures)
         elif has_failed or not run.is_recording or run.is_behind():
@@ -283,10 +289,6 @@ class Locks:
         run = self._run
         if not run.is_recording or run.error is not None:
             return False
-        if suspends and self._delayed_s < _BUSY_S and self._has_busy_block():
-            self._delayed_s += _POLL_S
-            await asyncio.sleep(_POLL_S)
-            return True
         if suspends or (self._deferred and not run.waits.cancelling and self._holds_up_branch()):
             self.release_deferred()
         is_settled = not run.in_threads or not run.branches.has_threads
@@ -299,11 +301,16 @@ class Locks:
         wanted = {one.name for one in [*self._open] if not one.is_entered}
         return any(one.name in wanted for one in self._deferred)
 
-    def _has_busy_block(self) -> bool:
-        """Return whether a branch with a lock awaits something other than a durable call. A
-        suspension would stop it there, and the run would look deadlocked if it needs that lock."""
+    def delays_suspension(self) -> bool:
+        """Return whether a branch in a block awaits something other than a durable call, where a
+        suspension would stop it. While another block waits, the run would also look deadlocked."""
+        blocks, now_s = [*self._open], clock.now_s()
         is_on_its_way = bool(self._unvisited) and self._run.is_behind()
-        return is_on_its_way or any(one.is_entered and not one.calls for one in [*self._open])
+        is_busy = bool(self._ending) or any(not one.calls for one in blocks)
+        if is_busy and any(one.calls and not one.is_entered for one in blocks):
+            return True
+        self._busy_since_s = min(self._busy_since_s, now_s)
+        return (is_busy or is_on_its_way) and now_s - self._busy_since_s < _BUSY_S
 
     async def released(self) -> bool:
         """Return when the cluster has answered all releases, and whether there were any."""

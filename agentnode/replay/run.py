@@ -92,6 +92,8 @@ class RunLocks(Protocol):
 
     def calling(self) -> AbstractContextManager[None]: ...
 
+    def delays_suspension(self) -> bool: ...
+
     def release_deferred(self) -> None: ...
 
     async def outlast_calls(self) -> None: ...
@@ -593,6 +595,9 @@ class Run(ABC):
         if self.in_threads and not self.branches.has_threads:
             return 0
         return max(0, self._active_s + grace_for(pending) - clock.now_s())
+
+    def has_busy_lock(self) -> bool:
+        return self.locks is not None and self.locks.delays_suspension()
 
     def has_timer_task(self) -> bool:
         return timeouts.has_sleeping_task(self.branches)

@@ -95,7 +95,7 @@ class BlockingCall:
     ) -> tuple[bytes, Any]:
         if (obstacle := locks.obstacle(may_block=True)) or locks.has_releases:
             self._on_loop(locks.before_call(self._origin, obstacle))
-        with locks.acting():
+        with locks.acting(), locks.calling():
             return perform()
 
     def _hold(self) -> Any:

@@ -137,6 +137,9 @@ class Handler(Protocol):
     def grace_left_s(self, pending: int) -> float | None:
         """Return the time until it may be suspended, or None while other calls are running."""
 
+    def has_busy_lock(self) -> bool:
+        """Return whether a branch in a `ctx.lock` block may continue without any wait ending."""
+
     def has_timer_task(self) -> bool:
         """Return whether one of its tasks is a timer, which a suspension would lose."""
 
@@ -227,7 +230,11 @@ class Waits:
             await self._finish(*due)
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
-        is_held_up = grace_s == 0 and (self._has_timeout() or len(self._mailboxes()) > _MAX_NAMES)
+        is_held_up = grace_s == 0 and (
+            self._has_timeout()
+            or len(self._mailboxes()) > _MAX_NAMES
+            or self._handler.has_busy_lock()
+        )
         lingers = bool(grace_s) and len(self._pending) > _FEW_WAITS
         self._lend_slot(is_held_up or lingers)
         if grace_s is None or is_held_up or lingers:

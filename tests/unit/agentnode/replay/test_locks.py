@@ -716,13 +716,14 @@ async def test_a_holder_that_awaits_something_else_is_no_deadlock(fleet):
     async def slow_add(ctx):
         async with ctx.lock("counter"):
             value = await ctx.step(read)
-            await asyncio.sleep(2)
+            await asyncio.sleep(30)
             await ctx.step(write, value + 1)
 
     async def body(ctx):
         await asyncio.gather(slow_add(ctx), slow_add(ctx))
 
     handle = await fleet.start(fleet.task(body))
+    await fleet.run(60)
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
@@ -738,6 +739,7 @@ async def test_nor_is_a_thread_that_does(fleet):
             list(pool.map(job, [ctx, ctx], [0, 1]))
 
     handle = await fleet.start(fleet.task(body))
+    await handle.result()
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
