@@ -29,11 +29,14 @@ def parse_arguments() -> argparse.Namespace:
     add("--port", type=int, default=0, help="port of the web page (default: any free port)")
     add("--base-url", help="an OpenAI-compatible API, whose key is read from OPENAI_API_KEY")
     add("--model", help="the name of a model at --base-url")
+    add("--database", metavar="URL", help="a PostgreSQL database for the refunds (default: SQLite)")
     arguments = parser.parse_args()
     if bool(arguments.base_url) != bool(arguments.model):
         parser.error("--base-url and --model must be given together")
     if arguments.base_url and not arguments.serve:
         parser.error("--base-url needs --serve: the load test uses only the scripted model")
+    if arguments.database and not arguments.serve:
+        parser.error("--database needs --serve: the load test uses a temporary database")
     if arguments.serve and arguments.chaos is not None:
         parser.error("--serve and --chaos exclude each other")
     if arguments.customers < 1:
@@ -56,6 +59,9 @@ def main() -> int:
     os.environ.update(SUPPORT_URL=url, SUPPORT_BANK_SECRET=f"whsec_{secrets.token_hex()}")
     smtp = socket.create_server(("127.0.0.1", 0))
     os.environ["SUPPORT_SMTP_PORT"] = str(smtp.getsockname()[1])
+    os.environ["SUPPORT_DATABASE_URL"] = arguments.database or ""
+    if arguments.database:
+        create_table()
 
     if arguments.chaos is not None:
         listener.close()  # the load listens on these ports
@@ -69,6 +75,20 @@ def main() -> int:
         links: list[str] = []
         with mail.server(smtp, links.append):
             return test(listener, arguments.customers, links, folder)
+
+
+def create_table() -> None:
+    from sqlalchemy.exc import SQLAlchemyError
+
+    from examples.support import books
+
+    try:
+        books.REFUNDS.create(books.engine(), checkfirst=True)
+    except (SQLAlchemyError, ImportError) as error:
+        sys.exit(
+            f"cannot use --database ({error}): install psycopg, and pass a URL such as"
+            " postgresql+psycopg://USER@HOST/DATABASE"
+        )
 
 
 def run_chaos(options: list[str]) -> NoReturn:

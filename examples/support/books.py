@@ -1,5 +1,5 @@
-"""The shop's books: a table of refunds, in the SQLite file that SUPPORT_DATABASE names, or in the
-directory of `chaos run`."""
+"""The shop's books: a table of refunds, in the database at SUPPORT_DATABASE_URL. Without one, it is
+in the SQLite file that SUPPORT_DATABASE names, or in the directory of `chaos run`."""
 
 from __future__ import annotations
 
@@ -30,6 +30,8 @@ def _path() -> str:
 
 @functools.cache
 def engine() -> sa.Engine:
+    if url := os.environ.get("SUPPORT_DATABASE_URL"):
+        return sa.create_engine(url)
     created = sa.create_engine(sa.URL.create("sqlite", database=_path()))
 
     @sa.event.listens_for(created, "connect")
@@ -42,6 +44,10 @@ def engine() -> sa.Engine:
 
 def add_refund(session: Session, order: int, dollars: int) -> None:
     session.execute(REFUNDS.insert().values(order=order, dollars=dollars))
+
+
+def remove_refund(session: Session, order: int) -> None:
+    session.execute(REFUNDS.delete().where(REFUNDS.c.order == order))
 
 
 def is_refunded(order: int) -> bool:

@@ -35,6 +35,7 @@ agent = Agent(queue="support", strict=True, record_inputs=True, events_topic="su
 TONE = "Answer briefly."
 APPROVAL_LIMIT = 20  # dollars; a larger refund needs a manager
 MAX_TURNS = 4
+PATIENTLY = Retry(25, backoff_max_ms=30_000)  # about ten minutes
 
 
 class Chat(BaseModel):
@@ -143,9 +144,11 @@ async def look_up(ctx: Context, order: int, *, in_chat: bool = False) -> str:
     async def order_status(order: int) -> str:
         return await shop.status_of(order)
 
-    if in_chat:
-        return str(await call_tool(ctx, order_status, order=order))
-    return await ctx.step(order_status, order=order)
+    # Model calls and transactions wait out an outage by default. An ordinary step needs a policy.
+    with ctx.retrying(PATIENTLY):
+        if in_chat:
+            return str(await call_tool(ctx, order_status, order=order))
+        return await ctx.step(order_status, order=order)
 
 
 # Two customers can ask about one order. With this key, the second sees the first one's refund.
@@ -164,6 +167,12 @@ async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
 
     dollars = shop.price_of(offer.order)
     await transaction(ctx, books.engine(), books.add_refund, offer.order, dollars)
+    try:
+        with ctx.retrying(PATIENTLY):  # once the compensation has run, the failure is final
+            await ctx.step(shop.recall_parcel, offer.order)
+    except ConnectionError:
+        await transaction(ctx, books.engine(), books.remove_refund, offer.order)
+        raise
 
     async def pay() -> None:
         await shop.transfer(ctx.client, offer.order, ctx.idempotency_key, ctx.task_id)

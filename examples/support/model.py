@@ -14,6 +14,8 @@ from agentnode import Context
 from coord.integrations.usage import metered, set_price
 
 BUDGET = "support/budget"  # the budget of the running `support` workflow
+PLAN = "support/plan"  # a budget for each tenant, which applies if an operator creates it
+BUDGETS = dict.fromkeys((BUDGET, PLAN), lambda tokens: tokens.total)
 set_price("scripted", input=3, output=15)  # $ per million tokens; real models have list prices
 
 Message = dict[str, Any]
@@ -25,16 +27,20 @@ def client() -> Any:
 
     # The cluster retries instead, which frees the worker while the provider is overloaded.
     llm = AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"], max_retries=0, timeout=120)
-    return metered(llm, budget=BUDGET)
+    return metered(llm, budget=BUDGETS)
 
 
 if {"SUPPORT_MODEL", "OPENAI_BASE_URL"} <= os.environ.keys():
     _ = client().chat.completions  # load it now: in a handler, it would block the other tasks
 
 
-async def create(messages: list[Message], **options: Any) -> Any:
+async def create(ctx: Context, messages: list[Message], **options: Any) -> Any:
     return await client().chat.completions.create(
-        model=os.environ["SUPPORT_MODEL"], messages=messages, max_completion_tokens=2_000, **options
+        model=os.environ["SUPPORT_MODEL"],
+        messages=messages,
+        max_completion_tokens=2_000,
+        user=ctx.labels.get("tenant", "none"),  # for the provider's own bill
+        **options,
     )
 
 
@@ -42,7 +48,7 @@ async def ask(ctx: Context, messages: list[Message], **options: Any) -> Message:
     """Return the model's next message."""
 
     async def call_model(messages: list[Message]) -> Message:
-        response = await create(messages, **options)
+        response = await create(ctx, messages, **options)
         reply = response.choices[0].message.to_dict()
         return {name: reply[name] for name in ("role", "content", "tool_calls") if reply.get(name)}
 
@@ -54,7 +60,7 @@ async def stream(ctx: Context, messages: list[Message]) -> str:
 
     async def stream_model(messages: list[Message]) -> str:
         text = ""
-        async with await create(messages, stream=True) as chunks:
+        async with await create(ctx, messages, stream=True) as chunks:
             async for chunk in chunks:
                 if chunk.choices and (token := chunk.choices[0].delta.content):
                     ctx.emit(token)

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 from starlette.applications import Starlette
@@ -21,7 +21,11 @@ BRIEF = "Thank you for your patience."
 WARM = "We are so glad that you wrote."
 
 
-def create_app(word_delay_s: float = 0) -> Starlette:
+def create_app(
+    word_delay_s: float = 0, bill: Callable[[str, int, int], object] | None = None
+) -> Starlette:
+    """`bill` gets the user, the input tokens and the output tokens of each accepted request."""
+
     async def complete(request: Request) -> Response:
         try:
             body = await request.json()
@@ -29,6 +33,8 @@ def create_app(word_delay_s: float = 0) -> Starlette:
             return Response(status_code=400)
         reply = {"role": "assistant", **reply_to(body)}
         read, written = (len(json.dumps(one).split()) for one in (body["messages"], reply))
+        if bill is not None:
+            bill(body.get("user", ""), read, written)
         usage = {
             "prompt_tokens": read,
             "completion_tokens": written,

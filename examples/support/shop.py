@@ -1,4 +1,4 @@
-"""Stands in for the shop's order system and its bank. Every tenth order is lost in the mail."""
+"""Stands in for the shop's order system, carrier and bank. Every tenth order is lost."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from examples.support import books, ledger
 PAYMENTS = "support/refunds/"
 BANK_STALLED = "support/bank-stalled"  # while this key exists, the bank pays but does not respond
 SLOW_RESPONSE_S = 4  # under `chaos run`, so that faults hit between a payment and its record
+TENANTS = ("acme", "globex", "initech")  # the sellers who share the desk
 
 
 def secret() -> SecretStr:
@@ -30,6 +31,10 @@ def site() -> Any:
     from openai import DefaultAsyncHttpxClient
 
     return DefaultAsyncHttpxClient(base_url=os.environ["SUPPORT_URL"], trust_env=False)
+
+
+def tenant_of(customer: str) -> str:
+    return TENANTS[sum(customer.encode()) % len(TENANTS)]
 
 
 def is_lost(order: int) -> bool:
@@ -45,6 +50,18 @@ async def status_of(order: int) -> str:
     if await asyncio.to_thread(books.is_refunded, order):
         return "refunded"
     return "lost" if is_lost(order) else "on its way"
+
+
+def is_carrier_away(order: int) -> bool:
+    """Under `chaos run`, the first request about each order fails."""
+    return "CHAOS_DIR" in os.environ and ledger.Entry("recall failed", order) not in ledger.read()
+
+
+async def recall_parcel(order: int) -> None:
+    """Have the carrier return the parcel to the shop if it turns up."""
+    if is_carrier_away(order):
+        ledger.write("recall failed", order)
+        raise ConnectionError("the carrier is unavailable")
 
 
 async def transfer(client: Client, order: int, idempotency_key: str, reference: str) -> None:

@@ -16,7 +16,8 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -31,19 +32,30 @@ CALL_TIMEOUT_MS = 120_000  # longer than any fault
 UNFINISHED = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED)
 
 
-async def load(listener: socket.socket, seconds: float) -> None:
+async def load(seconds: float) -> None:
+    async with open_desk() as client, asyncio.TaskGroup() as staff:
+        manager = staff.create_task(manage(client))
+        await admit_customers(seconds)
+        manager.cancel()
+
+
+@asynccontextmanager
+async def open_desk() -> AsyncIterator[Client]:
+    """Run the web server and the mail server."""
     from examples.support import web
 
-    server = web.server(web.create_app(word_delay_s=0.05))
-    serving = asyncio.create_task(server.serve([listener]))
-    async with Client(timeout_ms=CALL_TIMEOUT_MS) as client:
-        async with asyncio.TaskGroup() as staff:
-            manager = staff.create_task(manage(client))
-            await admit_customers(seconds)
-            manager.cancel()
-        await wait_for_mail(client)
-        server.should_exit = True
-        await serving
+    with (
+        socket.create_server(("127.0.0.1", urlsplit(os.environ["SUPPORT_URL"]).port or 0)) as own,
+        socket.create_server(("127.0.0.1", int(os.environ["SUPPORT_SMTP_PORT"]))) as smtp,
+        mail.server(smtp, note_mail),
+    ):
+        server = web.server(web.create_app(word_delay_s=0.05))
+        serving = asyncio.create_task(server.serve([own]))
+        async with Client(timeout_ms=CALL_TIMEOUT_MS) as client:
+            yield client
+            await wait_for_mail(client)
+            server.should_exit = True
+            await serving
 
 
 async def wait_for_mail(client: Client) -> None:
@@ -93,10 +105,13 @@ async def send(body: dict[str, Any]) -> str | None:
     return answer
 
 
-async def manage(client: Client) -> None:
+async def manage(client: Client, is_due: Callable[[int], bool] = lambda order: True) -> None:
+    """Decide each refund as soon as its order `is_due`."""
     while True:
         for request in await client.tasks.approvals(type="refund"):
             order = (await client.tasks.approval_content(request))["order"]
+            if not is_due(order):
+                continue
             approve = Customer(order).deserves_refund
             approval = str((request.task_id, request.request_id))
             ledger.write("approved" if approve else "rejected", order, approval)
@@ -158,9 +173,4 @@ def check() -> int:
 if __name__ == "__main__":
     if sys.argv[1:] == ["check"]:
         sys.exit(check())
-    with (
-        socket.create_server(("127.0.0.1", urlsplit(os.environ["SUPPORT_URL"]).port or 0)) as own,
-        socket.create_server(("127.0.0.1", int(os.environ["SUPPORT_SMTP_PORT"]))) as smtp,
-        mail.server(smtp, note_mail),
-    ):
-        asyncio.run(load(own, float(os.environ["CHAOS_DURATION"])))
+    asyncio.run(load(float(os.environ["CHAOS_DURATION"])))

@@ -19,7 +19,12 @@ from examples.support import desk, scripted_model, shop
 def create_app(dashboard_url: str = "/", word_delay_s: float = 0.1) -> Starlette:
     app = Starlette()
     # There is no login: the server listens on this machine, where anyone can be any customer.
-    app.mount("/chat", chat_app(desk.reply, authorize=lambda request, customer: customer))
+    chat = chat_app(
+        desk.reply,
+        authorize=lambda request, customer: customer,
+        labels=lambda request, customer: {"tenant": shop.tenant_of(customer)},
+    )
+    app.mount("/chat", chat)
     secret = shop.secret().get_secret_value()
     app.mount("/bank", webhook_app(desk.bank_event, name="bank", provider="stripe", secret=secret))
     app.mount("/v1", scripted_model.create_app(word_delay_s))

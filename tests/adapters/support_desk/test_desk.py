@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 from typing import Any
 
@@ -12,7 +13,7 @@ pytest.importorskip("openai", reason="openai is not installed: pip install -e '.
 
 import httpx2
 
-from coord.client import Budget, TaskApproval
+from coord.client import Budget, LimitBudget, TaskApproval
 from coord.integrations.usage import metered
 from coord.testing import LocalCluster, crash_everywhere, explore
 from examples.support import books, desk, model, scripted_model, shop
@@ -43,7 +44,7 @@ class Provider(httpx2.ASGITransport):
 def provider(monkeypatch: pytest.MonkeyPatch) -> Provider:
     found = Provider()
     client = openai_client(found, "http://127.0.0.1:9")
-    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGET))
+    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGETS))
     monkeypatch.setenv("SUPPORT_MODEL", "scripted")
     return found
 
@@ -139,6 +140,46 @@ async def test_the_budget_stops_a_ticket_until_it_is_raised(cluster: LocalCluste
     assert "budget" in str(await handle.explain())
     await cluster.client.limits.set(model.BUDGET, budget=Budget(1_000), by="workflow:support")
     assert "number of your order" in await handle.result()
+
+
+@pytest.mark.parametrize(("failures", "refunded"), [(5, [20]), (1_000, [])])
+async def test_a_refund_is_undone_only_if_the_carrier_stays_away(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, failures: int, refunded: list[int]
+) -> None:
+    tries = itertools.count(1)
+    monkeypatch.setattr(shop, "is_carrier_away", lambda order: next(tries) <= failures)
+    cluster.work(desk.agent)
+    await support.start(chat("Refund order 20!"))
+    await refund.handle((await pending(cluster)).task_id).decide("refund")
+    await cluster.advance(minutes=20)
+    assert await shop.payments(cluster.client) == books.refunded_orders() == refunded
+
+
+async def test_a_lookup_waits_for_the_database(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(order: int) -> bool:
+        raise ConnectionRefusedError
+
+    cluster.work(desk.agent)
+    with monkeypatch.context() as outage:
+        outage.setattr(books, "is_refunded", refuse)
+        handle = await support.start(chat("Where is order 21?"))
+        await cluster.advance(minutes=2)
+    assert (await handle.result()).endswith("Order 21 is on its way.")
+
+
+async def test_a_tenant_waits_at_its_hard_budget(
+    cluster: LocalCluster, desk_app: Any, provider: Provider
+) -> None:
+    limits, tenant = cluster.client.limits, shop.tenant_of("ada")
+    await limits.set(model.PLAN, budget=LimitBudget(1, per="month", hard=True), by="tenant")
+    cluster.work(desk.agent)
+    call = Site(name="ada", app=desk_app, api="/chat/vercel").say("Where is order 21?")
+    await cluster.advance(seconds=30)
+    assert [one["user"] for one in provider.requests] == [tenant]
+    await limits.set_key_budget(model.PLAN, tenant, 10_000)
+    assert (await call).shown[-1].endswith("Order 21 is on its way.")
 
 
 async def test_rate_limits_and_a_confused_model_do_no_harm(

@@ -66,7 +66,7 @@ def run(
     cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, links: list[str]
 ) -> Run:
     client = openai_client(httpx2.ASGITransport(scripted_model.create_app()), "http://127.0.0.1:9")
-    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGET))
+    monkeypatch.setattr(model, "client", lambda: metered(client, model.BUDGETS))
     monkeypatch.setenv("SUPPORT_MODEL", "scripted")
 
     def start(customers: int, source: str = SOURCE) -> Awaitable[Report]:
