@@ -82,31 +82,58 @@ def sqlite(folder: str | Path) -> contextlib.closing[Database]:
     return contextlib.closing(Database(f"sqlite:///{folder}/ledger.db"))
 
 
+class PostgreSQL:
+    """A server on loopback, which keeps its data and its port when it restarts."""
+
+    def __init__(self, initdb: Path, folder: str) -> None:
+        user = "nobody" if os.geteuid() == 0 else None  # it refuses to run as root
+        if user:
+            shutil.chown(folder, user)
+        self._options = {"user": user, "cwd": folder, "env": {"LC_ALL": "C"}}
+        create = [initdb, "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
+        subprocess.run(create, check=True, stdout=subprocess.DEVNULL, **self._options)
+        port, self._log = free_port(), Path(folder, "log")
+        self._command = [initdb.with_name("postgres"), "-D", "data", "-h", "127.0.0.1"]
+        self._command += ["-p", str(port), "-k", "", "-F", "-c", "deadlock_timeout=50ms"]
+        self._process: subprocess.Popen[bytes] | None = None
+        self.url = f"postgresql+psycopg://postgres@127.0.0.1:{port}/postgres"
+
+    def start(self) -> None:
+        """Start the server, unless it is running."""
+        if self._process is not None:
+            return
+        with self._log.open("w") as log:
+            self._process = subprocess.Popen(self._command, stdout=log, stderr=log, **self._options)
+        while "ready to accept connections" not in self._log.read_text():
+            assert self._process.poll() is None, self._log.read_text()
+            time.sleep(0.02)
+
+    def stop(self) -> None:
+        """Stop the server if it is running, without waiting for its clients."""
+        if self._process is not None:
+            self._process.send_signal(signal.SIGINT)
+            self._process.wait()
+            self._process = None
+
+
 @contextlib.contextmanager
-def postgresql_server() -> Iterator[str]:
-    """Run a server on loopback, and yield its URL. Skips the test if PostgreSQL is missing."""
+def postgresql() -> Iterator[PostgreSQL]:
+    """Run a server. Skips the test if PostgreSQL is missing."""
     found = [shutil.which("initdb"), *Path("/usr/lib/postgresql").glob("*/bin/initdb")]
     initdb = next((Path(one).resolve() for one in found if one), None)
     if initdb is None:
         pytest.skip("PostgreSQL is not installed: apt-get install postgresql")
-    user = "nobody" if os.geteuid() == 0 else None  # it refuses to run as root
     with tempfile.TemporaryDirectory(prefix="coord-postgresql-") as folder:
-        if user:
-            shutil.chown(folder, user)
-        options = {"user": user, "cwd": folder, "env": {"LC_ALL": "C"}}
-        create = [initdb, "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
-        subprocess.run(create, check=True, stdout=subprocess.DEVNULL, **options)
-        port, log = free_port(), Path(folder, "log")
-        command = [initdb.with_name("postgres"), "-D", "data", "-h", "127.0.0.1", "-p", str(port)]
-        command += ["-k", "", "-F", "-c", "deadlock_timeout=50ms"]
-        with (
-            log.open("w") as output,
-            subprocess.Popen(command, stdout=output, stderr=output, **options) as server,
-        ):
-            try:
-                while "ready to accept connections" not in log.read_text():
-                    assert server.poll() is None, log.read_text()
-                    time.sleep(0.02)
-                yield f"postgresql+psycopg://postgres@127.0.0.1:{port}/postgres"
-            finally:
-                server.send_signal(signal.SIGINT)  # a fast shutdown
+        server = PostgreSQL(initdb, folder)
+        try:
+            server.start()
+            yield server
+        finally:
+            server.stop()
+
+
+@contextlib.contextmanager
+def postgresql_server() -> Iterator[str]:
+    """Run a server, and yield its URL."""
+    with postgresql() as server:
+        yield server.url
