@@ -67,6 +67,22 @@ async def test_a_run_that_has_lost_its_lock_parks_until_it_is_rerun(address, cli
     assert await result(client, fork.task_id) == 2
 
 
+async def test_a_rerun_does_not_silently_keep_an_old_read(address, client, workers):
+    name = workers.queue
+    workers.start(address)
+    task_id = await submit(client, workers, "readsInEffect", name)
+    await reach(client, task_id, is_suspended)
+    await client.locks.release_by_token(name, (await client.locks.get(name)).fencing_token)
+    await client.locks.release(await client.locks.acquire(name))
+    await client.tasks.signal(task_id, "go")
+    await reach(client, task_id, lambda task: task.parked)
+    await client.tasks.resolve(task_id, rerun=True)
+    await reach(client, task_id, lambda task: "was not repeated by the rerun" in task.parked)
+    await client.tasks.resolve(task_id, keep=True)
+    await client.tasks.signal(task_id, "go")
+    assert await result(client, task_id) == 8
+
+
 async def test_a_truncated_list_of_signals_shows_that_a_run_can_continue(address, client, workers):
     workers.start(address)
     held = await client.locks.acquire(workers.queue)

@@ -255,7 +255,7 @@ export class Execution implements Owner {
         if (this.sessionLocks.size) warnOfSessionLock(this, this.claim, id, this.services.log);
       }
       const { record } = call;
-      const difference = record && this.history.checkRecorded(marks, record);
+      const difference = record && (this.history.checkRecorded(marks, record) ?? this.#readBeforeLock(call, record));
       if (difference) this.park(difference);
       marks.paid = record?.paid;
       call.backoff = record?.backoff;
@@ -402,6 +402,21 @@ export class Execution implements Owner {
       "cannot continue inside that block. Check what the block has done so far. Then take the lock again and repeat " +
       `the block's steps with \`coord task resolve ${this.claim.taskId} --rerun\`, or cancel the task`;
     return from ? { reason, from } : { reason };
+  }
+
+  /** A rerun keeps effects and children, so a block that has taken its lock again may get an old value from one. */
+  #readBeforeLock({ blocks, marks }: Call, record: Recorded): Difference | undefined {
+    const keep = `before its lock ${marks.id}`;
+    const value = record.effect?.value?.toString() ?? "";
+    const hasValue = record.role === "child" || !["", "null"].includes(value);
+    if (!record.isOptional || !hasValue || this.history.isKept(keep)) return undefined;
+    const requestOf = (block: Block) => this.#calls.find((call) => call.marks.id === block.id)?.record;
+    const block = blocks.find((one) => (requestOf(one)?.number ?? Infinity) > record.number);
+    const reason =
+      `${marks.id} was not repeated by the rerun, so its outcome in entry ${record.number} is from before the block ` +
+      `took lock "${block?.name ?? ""}" again. If the block bases no write on that outcome, --keep continues with it. ` +
+      "Otherwise cancel the task, and submit it again";
+    return block && { reason, keep: [keep] };
   }
 
   /** Returns whether locks are being released. After a result, `#finish` releases them, unless it parks the run. */

@@ -67,6 +67,12 @@ const handlers = {
       await ctx.step("write", (value) => client.put(name, String(value), { fence: grant }), count + 1);
       return count + 1;
     }),
+  readsInEffect: (ctx, name) =>
+    ctx.lock(name, async () => {
+      const value = await ctx.once("read", () => 7);
+      await ctx.waitFor("go");
+      return ctx.step("write", () => value + 1);
+    }),
   crowded(ctx, name) {
     const waiters = Array.from({ length: 16 }, () => ctx.lock(name, () => null));
     return Promise.all([...waiters, ctx.waitFor("begin").then(() => ctx.waitFor("go"))]);
