@@ -11,6 +11,7 @@ from agentnode.base.durations import Share
 from agentnode.base.prerequisites import Prerequisites, limits_defined
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.draft import is_drawing
+from agentnode.handler.locks import TaskLockGrant
 from agentnode.handler.parenthood import in_handler, submit_as_child
 from agentnode.handler.registry import MailboxHandler, Subscriber
 from agentnode.handler.results import Result, Results
@@ -166,6 +167,7 @@ class TaskFunction(Generic[P, R]):
         TypeError if they do not match the function's signature."""
         try:
             given = self._signature.given(args, kwargs)
+            _refuse_grants(given)
             return spec_of(self._options, self._signature.payload(given), given)
         except TypeError as error:
             raise TypeError(f"{self.name}: {error}") from None
@@ -348,3 +350,13 @@ class CoroutineTask(TaskFunction[P, R]):
         )
         result: R = await self.function(*self._signature.with_context(context, args), **kwargs)
         return result
+
+
+def _refuse_grants(arguments: Mapping[str, Any]) -> None:
+    for name, value in arguments.items():
+        if type(value) is TaskLockGrant:
+            raise TypeError(
+                f"the argument {name!r} is a grant of lock {value.name!r}, and a child cannot use"
+                " its parent's lock. Pass the grant to a step instead, or leave the block and let"
+                " the child take the lock"
+            )

@@ -27,6 +27,11 @@ async def find_cause(client: Client, run: AnyRun | None) -> Cause:
         advice, facts = _advice(failure), dict[str, object]()
         if len(failure.path) > 1 or failure.place:
             facts = {"failed first": failure.summary, "called by": _callers(failure.path)}
+        for command in failure.reruns:
+            advice += (
+                f";\nonce it is parked for its lost lock, '{command}' takes the lock again and"
+                " repeats the block's steps"
+            )
         if failure.warning:
             advice = f"{failure.warning}:\n{advice}"
         if failure.commands or isinstance(run, Task):
@@ -60,6 +65,6 @@ def _advice(failure: Failure) -> str:
     if not isinstance(top, Task):
         return f"{commands[0]} resumes it"
     once = f"{commands[0]} retries it with fresh attempts"
-    if top.state is not TaskState.DEAD:
+    if top.state is not TaskState.DEAD or failure.reruns:
         return once
     return f"{once};\n'coord task redrive {top.queue}' retries all dead tasks in its queue"

@@ -39,7 +39,7 @@ def _first_midnight(month: int, time_zone: str) -> datetime:
     try:
         zone = zone_of(time_zone)
     except CronError as error:
-        raise ValueError(str(error)) from None
+        raise ValueError(str(error).replace(f" at position {error.position}:", ":")) from None
     midnight = datetime(1970 + month // 12, month % 12 + 1, 1, tzinfo=zone)
     if (midnight.utcoffset() or timedelta()) % _HOUR:
         raise ValueError(

@@ -45,6 +45,8 @@ from coord.client import (
     PermissionDeniedError,
     WaitLink,
 )
+from coord.client.diagnosis.retries import find_retries, summary_with
+from coord.client.diagnosis.stalls import with_stall
 from coord.client.transport.errors import LockNotAcquiredError
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.text import counted
@@ -235,7 +237,10 @@ async def _holding_runs(client: Client, lock: LockInfo) -> dict[str, str]:
     found = {}
     for task_id in [one.task_id for one in lock.holders if one.task_id][:WAITERS_SHOWN]:
         with suppress(NotFoundError, PermissionDeniedError):
-            found[task_id] = (await client.tasks.explain(task_id)).summary
+            why = await with_stall(client, task_id, await client.tasks.explain(task_id))
+            retries = await find_retries(client, task_id, why)
+            failures = [f"Its {one.summary}" for one in retries[-1:]]
+            found[task_id] = " ".join([summary_with(why, retries), *failures])
     return found
 
 

@@ -36,10 +36,20 @@ from coord.cli.tasks.views import (
 )
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument
-from coord.client import BulkAction, BulkPlan, CoordError, TaskFilter, TaskState
+from coord.client import (
+    BulkAction,
+    BulkPlan,
+    Client,
+    CoordError,
+    NotFoundError,
+    Task,
+    TaskFilter,
+    TaskState,
+)
 from coord.client.diagnosis.failures import has_failed
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.stalls import with_stall
+from coord.client.journal_types import LOCK_SIGNAL
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -94,11 +104,21 @@ async def get(
         return
     async with cli.client() as client, pointing_to_history(client, "task", task_id, allowed):
         task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
+        locks = await _awaited_locks(client, task) if allowed is None else []
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})
     else:
-        cli.out.facts(task_facts(task))
+        cli.out.facts(task_facts(task, locks))
     show_age(allowed)
+
+
+async def _awaited_locks(client: Client, task: Task) -> list[str]:
+    """Return the names of the locks that a task waits for. This needs a leader."""
+    if any(one.startswith(LOCK_SIGNAL) for one in task.waits_for):
+        with suppress(NotFoundError):  # it was purged meanwhile
+            why = await client.tasks.explain(task.task_id)
+            return [one.name for one in why.blocked_by if one.kind == "lock"]
+    return []
 
 
 @remote(app, "list")

@@ -9,6 +9,7 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
+from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.terminal.text import duration, gist
 
@@ -85,8 +86,16 @@ def _cache_text(task: Task) -> str:
     return f"reuses results for {duration(task.spec.cache_ms)}" if task.spec.cache_ms else ""
 
 
-def task_facts(task: Task) -> dict[str, object]:
-    """Return the properties of a task for people, without those that say nothing."""
+def _waits_text(task: Task, locks: Iterable[str]) -> str:
+    signals = [one for one in task.waits_for if not one.startswith(LOCK_SIGNAL)]
+    if len(signals) < len(task.waits_for):
+        signals += [f"lock {name}" for name in locks] or ["a lock"]
+    return ", ".join(signals)
+
+
+def task_facts(task: Task, locks: Iterable[str] = ()) -> dict[str, object]:
+    """Return the properties of a task for people, without those that say nothing. `locks` are the
+    names of the locks that it waits for, if they are known."""
     claimed, spec = state_name(task.state) == "claimed", task.spec
     keyed = f"{spec.concurrency_limit} at a time for key {spec.concurrency_key}"
     waits = duration(spec.affinity_wait_ms)
@@ -101,7 +110,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "cache": _cache_text(task),
         "lost leases": task.lost_leases or "",
         "overloads": task.overloads or "",
-        "waits for": ", ".join(task.waits_for),
+        "waits for": _waits_text(task, locks),
         **relatives_facts(task.relatives),
         "ready in": duration(task.ready_in_ms) if task.ready_in_ms else "",
         "worker": task.worker if claimed else "",

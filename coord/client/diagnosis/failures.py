@@ -39,6 +39,7 @@ _DEEP_RETRIES_LEVEL: Final = 10  # below it, a retry cannot reach children or di
 _TASK_ID: Final = re.compile(r"t\d+")
 _CALLED_WORKFLOW: Final = re.compile(r"(t\d+)-[0-9a-f]{32}")
 _NAMED: Final = re.compile(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)")
+_LOCK_TAKEN: Final = "a retry cannot continue in that block"  # in the cluster's explanation
 _HANDLERS: Final = ("on_failure", "on_exit")
 
 
@@ -48,7 +49,8 @@ class Failure(NamedTuple):
     is the recorded outcome that a plain retry would fail on again, and `rerun` previews the retry
     that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
     none if its workflow cannot be resumed. `acted_on` are those whose parents have answered their
-    failures with an action or decision."""
+    failures with an action or decision. `locked_out` are the tasks that ended inside `ctx.lock`
+    and whose lock has had another holder since."""
 
     path: tuple[AnyRun, ...]
     top: AnyRun
@@ -57,6 +59,7 @@ class Failure(NamedTuple):
     rerun: RunChange | None = None
     retried: tuple[AnyRun, ...] = ()
     acted_on: tuple[AnyRun, ...] = ()
+    locked_out: tuple[Task, ...] = ()
 
     @property
     def origin(self) -> AnyRun:
@@ -114,6 +117,11 @@ class Failure(NamedTuple):
             commands[0] += f" --from {self.outcome.number}"
         return commands
 
+    @property
+    def reruns(self) -> list[str]:
+        """The commands for the tasks that `commands` will park, because they have lost a lock."""
+        return [f"coord task resolve {one.task_id} --rerun" for one in self.locked_out]
+
     def as_json(self) -> dict[str, Any]:
         """Return the failure as it is shown to programs."""
         return {
@@ -122,7 +130,7 @@ class Failure(NamedTuple):
             "failed_entry": self.call and self.call.number,
             "retry_from_entry": self.outcome and self.outcome.number,
             "commands": self.commands,
-        }
+        } | ({"commands_once_parked": self.reruns} if self.reruns else {})
 
 
 def has_failed(run: AnyRun) -> bool:
@@ -147,6 +155,8 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     acted_on = await _acted_on(client, upward)
     retried = await _runs_to_retry(client, upward, acted_on)
     origin, failure = failure.origin, failure._replace(retried=tuple(retried), acted_on=acted_on)
+    if retried:
+        failure = failure._replace(locked_out=await _locked_out(client, upward))
     if isinstance(origin, Task) and origin.state is TaskState.DEAD and not children:
         with suppress(NotFoundError):  # it was retried or purged meanwhile
             return await _with_calls(client, failure, origin)
@@ -259,6 +269,16 @@ async def _acted_on(client: Client, upward: Sequence[AnyRun]) -> tuple[AnyRun, .
             with suppress(NotFoundError):  # it was purged meanwhile
                 ids = await children_acted_on(client, parent, await _journal(client, parent))
                 found += [child] if id_of(child) in ids else []
+    return tuple(found)
+
+
+async def _locked_out(client: Client, runs: Sequence[AnyRun]) -> tuple[Task, ...]:
+    found = []
+    for run in runs:
+        if isinstance(run, Task):
+            with suppress(NotFoundError):  # it was purged meanwhile
+                why = await client.tasks.explain(run.task_id)
+                found += [run] if "LOCK_LOST" in why.reasons and _LOCK_TAKEN in why.summary else []
     return tuple(found)
 
 

@@ -41,6 +41,7 @@ from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 
 _SHOWN_STUCK: Final = 5
+_MAX_ERROR_CHARS: Final = 200
 _SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker
 
 
@@ -91,7 +92,7 @@ def explain_task(
     workers = workers_of(state, queue.name)
     ahead, blockers = 0, []
     watched: list[Blocker] = []
-    locks = LockReport(state, now_ms, caller, partial(_activity_of, state, now_ms))
+    locks = LockReport(state, now_ms, caller, partial(_activity_of, state, now_ms, caller))
     signals = () if task.parked else info.waits_for
     if task.state is TaskState.SUSPENDED and not task.parked:
         info, watched = _split_waits(state, info, partial(locks.awaited, task))
@@ -137,7 +138,7 @@ def _split_waits(
     return info._replace(waits_for=others), [one for one in found.values() if one is not None]
 
 
-def _activity_of(state: State, now_ms: int, task: Task) -> str:
+def _activity_of(state: State, now_ms: int, caller: Grants | None, task: Task) -> str:
     """Return what the holder of a lock does, without following its own waits any further."""
     info = get_task(state, task.task_id, now_ms, task.queue[0])
     assert not isinstance(info, Rejected)
@@ -154,6 +155,11 @@ def _activity_of(state: State, now_ms: int, task: Task) -> str:
         return "is parked"
     if task.state is TaskState.SCHEDULED:
         return f"continues in {duration_text(info.ready_in_ms)}"
+    queue = state.queues[task.queue]
+    ahead = _ahead_of(state.task_tables, queue, task)
+    blockers = blockers_of(state, queue, task, workers_of(state, queue.name), now_ms, ahead, caller)
+    if blockers and blockers[0].reason != BEHIND:
+        return f"is blocked: {blockers[0].why}"
     return f"is ready in queue {task.queue[1]!a}"
 
 
@@ -342,7 +348,15 @@ def _paused(state: State, queue: Queue) -> str:
 
 
 def _first_line(error: str) -> str:
-    return error.strip().partition("\n")[0][:200]
+    return _shortened(error.strip().partition("\n")[0])
+
+
+def _shortened(error: str) -> str:
+    """Cut a long error after a sentence or a word in its second half, and mark the cut."""
+    if len(error) <= _MAX_ERROR_CHARS:
+        return error
+    ends = (error.rfind(one, _MAX_ERROR_CHARS // 2, _MAX_ERROR_CHARS) for one in (". ", "; ", " "))
+    return f"{error[: next((end for end in ends if end > 0), _MAX_ERROR_CHARS)]} [...]"
 
 
 def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, str]:
@@ -382,7 +396,7 @@ def _scheduled(state: State, task: Task, info: TaskInfo) -> tuple[str, str]:
             f"it will be retried in {duration_text(info.ready_in_ms)} because attempt "
             f"{task.attempt} failed"
         )
-        return "BACKOFF", f"{tried} ({error[:200]}){_retry_budget(state, task)}"
+        return "BACKOFF", f"{tried} ({_shortened(error)}){_retry_budget(state, task)}"
     return "DELAYED", f"it is delayed for another {duration_text(info.ready_in_ms)}"
 
 

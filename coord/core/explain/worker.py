@@ -39,7 +39,7 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
-from coord.core.tasks.parking import is_foreign
+from coord.core.tasks.parking import LOST_LOCK_REASON, is_foreign, parked_reason
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task, serial_of_rank, task_id_of
 
@@ -138,7 +138,7 @@ def _look_at(
         takeable += room
         if not room and len(found) < _MAX_BLOCKERS:
             first = _first_task(state, one)
-            for blocker in _blockers(tables, queue, one, session_id, at, is_foreign(first)):
+            for blocker in _blockers(tables, queue, one, session_id, at, first):
                 timed = blocker._replace(since_ms=first.since_ms)
                 found.setdefault((blocker.kind, blocker.name), timed)
     return QueueForWorker(name, ready, takeable, tuple(found.values()))
@@ -156,12 +156,12 @@ def _blockers(
     one: SchedulingClass,
     session_id: int,
     at: Moment,
-    foreign: bool,
+    first: Task,
 ) -> list[Blocker]:
-    """Return what keeps all tasks of a class from a worker. `foreign` is as in `misplaced`."""
+    """Return what keeps all tasks of a class from a worker. `first` is one of them."""
     found: list[Blocker] = []
     if not worker_room(tables, session_id, one):
-        found += _unsuited(tables, one, session_id, foreign)
+        found += _unsuited(tables, one, session_id, first)
     demands = one.key[1]
     if demands is not None:
         held = obstructions(tables, queue.name[0], demands, at)
@@ -174,7 +174,7 @@ def _blockers(
 
 
 def _unsuited(
-    tables: SchedulingTables, one: SchedulingClass, session_id: int, foreign: bool
+    tables: SchedulingTables, one: SchedulingClass, session_id: int, first: Task
 ) -> list[Blocker]:
     if is_draining(tables, session_id):
         why = "the worker is draining"
@@ -185,7 +185,9 @@ def _unsuited(
     rejections = one.key[1] and one.key[1].rejections
     if rejections and session_id in rejections.sessions:
         why, when = "its replay differs from their journals", "an operator resolves them"
-        if foreign:
+        if parked_reason(first).startswith(LOST_LOCK_REASON):
+            why, when = "they have lost their locks", "an operator reruns or cancels them"
+        elif is_foreign(first):
             why, when = "it cannot read their journals", "a worker of their dialect claims them"
         return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
     if has_rejected(tables, session_id, one.key):

@@ -105,7 +105,7 @@ async def test_spending_is_kept_unless_the_period_changes():
     [
         ("Asia/Kolkata", "not a whole number of hours"),
         ("Australia/Lord_Howe", "not a whole number of hours"),
-        ("Berlin", "did you mean 'Europe/Berlin'"),
+        ("Berlin", "zone 'Berlin': did you mean 'Europe/Berlin'"),
     ],
 )
 async def test_an_unsuitable_zone_is_refused(cluster, zone, why):

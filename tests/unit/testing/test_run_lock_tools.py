@@ -6,7 +6,17 @@ import re
 
 import pytest
 
-from agentnode import Agent, Context, Retry, TaskContext, hours
+from agentnode import (
+    Agent,
+    Context,
+    LimitBudget,
+    Retry,
+    TaskContext,
+    TaskLockGrant,
+    current_context,
+    hours,
+)
+from agentnode.handler.postponing import postpone
 from coord.testing import crash_everywhere, explore
 from tests.support.dashboard import dashboard
 from tests.support.offline import replayed, verdicts
@@ -142,6 +152,9 @@ async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
     assert summary.startswith(f"Task {first}: it is parked because the run no longer holds lock")
     assert "with --keep or --rerun" not in summary
     assert "earlier code" not in await run(f"coord task explain {first}")
+    [worker] = await client.workers.list()
+    said = await run(f"coord worker explain {worker.session_id}")
+    assert "they have lost their locks" in said
     assert "parks again" in await run(f"coord task resolve {first} --keep --dry-run")
 
     await waiter.decide("change")
@@ -151,6 +164,99 @@ async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
         entries = json.loads(await run(f"coord task journal {task_id} -o json"))["entries"]
         found = " ".join(one["state"] for one in entries if one["kind"] == "lock")
         assert found.startswith(states)
+
+
+async def test_a_waiter_names_its_lock_and_what_blocks_the_holder(cluster):
+    agent, hold, _ = app()
+
+    @agent.task(limits={"tokens": 1})
+    async def spend(ctx: Context) -> None:
+        async with ctx.lock("a"):
+            ctx.charge("tokens", 100)
+            await ctx.sleep(5_000)
+
+    await cluster.client.limits.set("tokens", budget=LimitBudget(10, period_ms=hours(720)))
+    cluster.work(agent)
+    holder, waiter = await start(cluster, spend), await start(cluster, hold, ["a"])
+    await cluster.advance(10)
+    summary = (await cluster.client.tasks.explain(waiter.task_id)).summary
+    assert f"task {holder.task_id}, which is blocked: limit 'tokens' has less than 1" in summary
+    run = Shell(cluster.client.endpoints).run
+    assert re.search(r"waits for:? +lock a\n", await run(f"coord task get {waiter.task_id}"))
+    said = await run(f"coord task get {waiter.task_id} --stale")
+    assert re.search(r"waits for:? +a lock\n", said)
+
+
+async def test_lock_explain_reports_the_outage_that_the_holder_waits_out(cluster):
+    agent = Agent(strict=True)
+
+    def ask() -> None:
+        postpone(current_context(), "the model is unavailable", after_ms=100_000)
+
+    @agent.task()
+    async def asking(ctx: Context) -> None:
+        async with ctx.lock("a"):
+            await ctx.step(ask)
+
+    cluster.work(agent)
+    await start(cluster, asking)
+    said = await Shell(cluster.client.endpoints).run("coord lock explain a")
+    assert "is retrying a step" in said
+    assert "the model is unavailable" in said
+
+
+async def test_the_advice_names_a_rerun_once_the_lock_has_had_another_holder(cluster):
+    agent, hold, _ = app()
+    cluster.work(agent)
+    run, holder = Shell(cluster.client.endpoints).run, await start(cluster, hold, ["a"])
+    explain, rerun = (f"coord task {one} {holder.task_id}" for one in ("explain", "resolve"))
+    await holder.cancel()
+    await cluster.advance(1)
+    assert "--rerun" not in await run(explain)
+
+    await (await start(cluster, hold, ["a"])).cancel()
+    assert f"'{rerun} --rerun' takes the lock again" in await run(explain)
+    failure = json.loads(await run(f"{explain} -o json"))["first_failure"]
+    for command in failure["commands"] + failure["commands_once_parked"]:
+        await run(command.replace("--rerun", "--rerun --yes"))
+        await cluster.advance(1)
+    assert "HOLDS_LOCK" in (await cluster.client.tasks.explain(holder.task_id)).reasons
+
+
+async def test_the_summary_of_a_deadlock_ends_with_the_cycle(cluster):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def cross(ctx: Context, first: str, second: str) -> None:
+        async with ctx.lock(first):
+            await ctx.sleep(5_000)
+            async with ctx.lock(second):
+                pass
+
+    cluster.work(agent)
+    await start(cluster, cross, "a", "b")
+    victim = await start(cluster, cross, "b", "a")
+    await cluster.advance(10)
+    summary = (await cluster.client.tasks.explain(victim.task_id)).summary
+    assert f"which task {victim.task_id} has first [...]; it no longer holds lock 'b'" in summary
+
+
+@pytest.mark.parametrize("annotation", [TaskLockGrant, object])
+async def test_a_child_cannot_be_given_the_grant(cluster, annotation):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def child(ctx: Context, grant: annotation) -> None:
+        pass
+
+    @agent.task(retry=Retry(1))
+    async def parent(ctx: Context) -> None:
+        async with ctx.lock("a") as grant:
+            await ctx.call(child, grant)
+
+    cluster.work(agent)
+    task = await cluster.client.tasks.get((await start(cluster, parent)).task_id)
+    assert "grant of lock 'a', and a child cannot use its parent's lock" in task.last_error
 
 
 async def test_a_cycle_that_other_branches_keep_open_names_the_runs(cluster):
