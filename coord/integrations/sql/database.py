@@ -26,6 +26,10 @@ _CONFLICT_STATES: Final = ("40001", "40P01")  # serialization failure, deadlock
 _SQLITE_CONFLICTS: Final = (5, 6)  # SQLITE_BUSY, SQLITE_LOCKED
 _NO_SAVEPOINT_STATES: Final = ("3B001", "25P01")  # unknown savepoint, no open transaction
 _DUPLICATE_STATE: Final = "23505"
+_READ_ONLY_STATE: Final = "25006"
+_IS_READ_ONLY: Final = (
+    "SELECT pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool"
+)
 # A connection error, too many connections, and a server that is stopping or starting.
 _UNAVAILABLE_STATES: Final = ("08", "53300", "57P01", "57P02", "57P03")
 # libpq reports no state for a failed connection, so these texts show that waiting will not help.
@@ -126,10 +130,16 @@ def _has_disconnected(error: Exception) -> bool:
     return any(getattr(one, "connection_invalidated", False) for one in (error, error.__cause__))
 
 
+def _is_demoted(connection: Connection) -> bool:
+    """Return whether the server accepts no writes at all, as after a failover."""
+    connection.rollback()
+    return bool(connection.exec_driver_sql(_IS_READ_ONLY).scalar())
+
+
 @contextmanager
 def closing(connection: Connection) -> Iterator[Connection]:
     """Close a connection at the end of the block, and roll back what it has not committed. If the
-    connection has broken, the block's error is marked as an outage."""
+    connection has broken or its server is read-only, the block's error is marked as an outage."""
     try:
         yield connection
     except Exception as error:
@@ -139,6 +149,9 @@ def closing(connection: Connection) -> Iterator[Connection]:
         if not (connection.closed or connection.invalidated):
             try:
                 connection.connection.rollback()
+                if _state(error) == _READ_ONLY_STATE and _is_demoted(connection):
+                    mark_outage(error)
+                    connection.invalidate()  # a new one may reach the new primary
             except Exception:
                 connection.invalidate()
         raise

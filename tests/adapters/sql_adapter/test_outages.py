@@ -118,3 +118,13 @@ async def test_postgresql_refuses_a_connection(cluster, postgresql):
 def test_pg8000_has_the_state_in_its_argument(state, expected):
     error = sa.exc.ProgrammingError("UPDATE", None, Exception({"S": "ERROR", "C": state}))
     assert is_transient(error) is expected
+
+
+async def test_a_connection_to_a_demoted_primary_is_replaced(cluster, postgresql):
+    engine = postgresql.engine
+    await (await start(cluster, engine)).result()
+    engine.dispose()
+    with engine.begin() as pooled:
+        pooled.exec_driver_sql("SET default_transaction_read_only = on")
+    await (await start(cluster, engine)).result()
+    assert postgresql.rows() == {1: "tea", 2: "tea"}
