@@ -12,7 +12,12 @@ from typing import Final, NoReturn
 
 from sqlalchemy import Connection, Engine, event
 
-_WRITE: Final = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE)
+_WRITE: Final = re.compile(
+    r"(?:\s|--[^\n]*+|/\*.*?\*/)*+"  # comments
+    r"(?:(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE)\b"
+    r"|WITH\b.*?[()]\s*(?:INSERT\s+(?:INTO|OR)|DELETE\s+FROM|MERGE\s+INTO|UPDATE\s+\S+.*?\sSET)\s)",
+    re.IGNORECASE | re.DOTALL,
+)
 _check: ContextVar[Callable[[Connection], None] | None] = ContextVar("sql_writes", default=None)
 
 

@@ -61,10 +61,20 @@ async def test_markers_stay_in_their_table(cluster, postgresql, setting, user):
     assert (len(postgresql.markers()), postgresql.rows()) == (2, {})
 
 
-async def test_a_write_on_another_connection_fails_the_run(cluster, postgresql):
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "INSERT INTO bookings (text) VALUES ('tea')",
+        "/* traced */ -- twice\nINSERT INTO bookings (text) VALUES ('tea')",
+        "WITH one AS (SELECT 'tea') INSERT INTO bookings (text) SELECT * FROM one",
+        "WITH one AS (UPDATE bookings SET text = 'tea' RETURNING 1) SELECT * FROM one",
+    ],
+)
+async def test_a_write_on_another_connection_fails_the_run(cluster, postgresql, statement):
     def book_elsewhere(session) -> None:
         postgresql.rows()  # a read is harmless
-        postgresql.execute("INSERT INTO bookings (text) VALUES ('tea')")
+        postgresql.execute("WITH one AS (SELECT * FROM bookings FOR UPDATE) SELECT * FROM one")
+        postgresql.execute(statement)
 
     async def body(ctx: Context):
         try:
