@@ -209,6 +209,9 @@ def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Reje
         _set_keyed(ctx, tables, limit, wanted)
     else:
         limits.adopt(limit, wanted, ctx.now_ms)
+    was_hard = name[1] in tables.hard_budgets.get(name[0], ())
+    if was_hard and not (wanted.budget is not None and wanted.budget.is_hard):
+        begin_rekeying(ctx, tables, name, limit.by)  # which releases the tasks that it has refused
     index_limit(tables, name)
     ctx.announce(SchedulingEvent.LIMIT_FREED, name)
     return Done(ctx.next_revision())

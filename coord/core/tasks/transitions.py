@@ -159,6 +159,24 @@ def relabel(ctx: Context, tables: TaskTables, task: Task, labels: dict[str, str]
     resize(tables, queue, task, task_size(task, compact=False))
 
 
+def release_from_budgets(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Let a task without a lease run although budgets have refused it. It comes from `edit`."""
+    queue = tables.queues.edit(task.queue)
+    if task.state is READY:
+        leave(ctx, tables, queue, task)
+        stop_awaiting(tables, task)
+        wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
+        return
+    assert task.needs is not None
+    keeps = keeps_key(task)
+    queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
+    stop_awaiting(tables, task)
+    if task.needs is not None:
+        queue.keyed.enter(task.type, task.needs, task.serial, runs=keeps)
+    task.mod_revision = ctx.next_revision()
+    resize(tables, queue, task, task_size(task, compact=False))
+
+
 def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Remove a task from the index of its present state, and end its lease if it has one."""
     if task.needs is not None and _is_in_burst(task):

@@ -59,7 +59,7 @@ def admit_request(
     is_refused = is_hard and bool(
         obstacle_to_request(tables, task, name, now, ctx.limits.max_limit_uses)
     )
-    _note_refusal(ctx, tables, task, name, is_refused=is_refused)
+    note_refusal(ctx, tables, task, name, is_refused=is_refused)
     if is_hard and not is_refused:
         at = (task.queue[0], name)
         task.mod_revision = since = ctx.next_revision()
@@ -72,9 +72,10 @@ def _is_hard(tables: TaskTables, task: Task, name: str) -> bool:
     return name in tables.scheduling.hard_budgets.get(task.queue[0], ())
 
 
-def _note_refusal(
+def note_refusal(
     ctx: Context, tables: TaskTables, task: Task, name: str, *, is_refused: bool
 ) -> None:
+    """Record whether the task waits for a budget if it suspends. `task` comes from `edit`."""
     before = () if task.spending is None else task.spending.refused
     if is_refused == (name in before):
         return
@@ -94,6 +95,12 @@ def stop_awaiting(tables: TaskTables, task: Task) -> None:
         task.needs, spending.awaited = needs and tables.share_needs(needs), ()
 
 
+def awaits_in_vain(tables: TaskTables, task: Task, name: str) -> bool:
+    """Return whether a task waits for a budget that has refused it, but is no longer hard."""
+    is_awaited = task.spending is not None and name in task.spending.awaited
+    return is_awaited and not _is_hard(tables, task, name)
+
+
 def await_refused(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, continues: bool
 ) -> None:
@@ -102,7 +109,8 @@ def await_refused(
     spending = task.spending
     if spending is None or not spending.refused:
         return
-    refused, spending.refused = spending.refused, ()
+    refused = [name for name in spending.refused if _is_hard(tables, task, name)]
+    spending.refused = ()
     demands = (task.needs and task.needs.demands) or Demands()
     added = tuple([name for name in refused if name not in dict(demands.limits)])
     costs = tuple(sorted([*demands.limits, *[(name, 1) for name in added]]))

@@ -40,7 +40,7 @@ from coord.core.tasks.accounting import grow_task
 from coord.core.tasks.attempts.accounts import Accounts, has_budget
 from coord.core.tasks.attempts.booking import Booking, book, other_charges
 from coord.core.tasks.attempts.exhaustion import is_newly_exhausted
-from coord.core.tasks.attempts.hard_budgets import admit_request, obstacle_to_request
+from coord.core.tasks.attempts.hard_budgets import admit_request, note_refusal, obstacle_to_request
 from coord.core.tasks.attempts.leases import ItemOutcome, check_holder, held_under, not_held
 from coord.core.tasks.attempts.model_calls import (
     CALLS_LEVEL,
@@ -211,7 +211,8 @@ class ReturnLimit:
     the real cost to a budget, if it differs from the estimate.
 
     Without a `name`, this releases nothing, and counts a failure that the task is going to retry:
-    for the uses with this number or, with 0, for the limits that the task was submitted with."""
+    for the uses with this number or, with 0, for the limits that the task was submitted with. With
+    a `name` and the number 0, it withdraws a request that this hard budget has refused."""
 
     task_id: str
     fencing_token: int
@@ -241,6 +242,8 @@ def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected 
         return _count_failure(ctx, tables, task, lease, command.use)
     use = None if lease.uses is None else lease.uses.pop((command.name, command.use), None)
     if use is None:
+        if not command.use:
+            note_refusal(ctx, tables, task, command.name, is_refused=False)
         return Done(ctx.revision)
     task.mod_revision = ctx.next_revision()
     charges = None if command.charge is None else {command.name: command.charge}

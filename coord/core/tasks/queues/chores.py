@@ -11,6 +11,7 @@ from coord.core.base.names import Name
 from coord.core.scheduling.limits import keys
 from coord.core.scheduling.limits.limits import Rekeying
 from coord.core.scheduling.policies import Order, in_force, speeds_of
+from coord.core.tasks.attempts.hard_budgets import awaits_in_vain
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
 from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
@@ -19,6 +20,7 @@ from coord.core.tasks.queues.records import Queue, Reorder
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import release_from_budgets
 
 _REORDER_ROWS_PER_STEP: Final = 16  # skipping this many unaffected tasks counts as one step
 _REKEY_ROWS_PER_STEP: Final = 64
@@ -171,6 +173,7 @@ def _end_reorder(ctx: Context, tables: TaskTables, queue: Queue, rest: Reorder) 
 # changes, all ready and running tasks get new keys, oldest first, and the limit admits nothing
 # until they have. Then the keys of the old label are removed. Any other change, such as a new rate,
 # reaches the keys in the same way while the limit stays open. Using a key also updates it.
+# The same pass releases the tasks that wait for a budget that is no longer hard.
 
 
 def _go_on_with_rekeyings(ctx: Context, tables: TaskTables, max_steps: int) -> int:
@@ -206,6 +209,9 @@ def _rekey(ctx: Context, tables: TaskTables, rest: Rekeying, task: Task) -> bool
     """Give a task its keys of a limit, and return whether it uses that limit."""
     if task.queue[0] != rest.limit[0]:
         return False
+    if task.lease is None and not task.finished and awaits_in_vain(tables, task, rest.limit[1]):
+        release_from_budgets(ctx, tables, tables.tasks.edit(task.serial))
+        return True
     if task.state is READY:
         return _rekey_ready(ctx, tables, rest, task)
     return task.state is CLAIMED and _rekey_running(ctx, tables, rest, task)
