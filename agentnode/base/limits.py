@@ -128,6 +128,13 @@ async def report_failure(limits: LimitsApi, held: HeldTask, uses: Sequence[int])
                 await limits.give_back(held.claim, "", use=use, succeeded=False, charge=None)
 
 
+async def withdraw_request(limits: LimitsApi, held: HeldTask, name: str) -> None:
+    """Report that the task no longer waits for a hard budget that has refused its request."""
+    use = Use(limits, held, name, 0)
+    use.number = 0
+    await use.give_back()
+
+
 def note_charge(held: HeldTask, name: str) -> None:
     """Have a charge replace the cost of the innermost block of its limit."""
     if (use := enclosing_blocks(held).get(name)) is not None:

@@ -10,17 +10,21 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import threading
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from agentnode.base.limits import Use
+from agentnode.base.limits import Use, withdraw_request
 from agentnode.base.logs import get_logger
 from agentnode.base.spending import BUDGET
 from agentnode.errors import TaskCancelledError
+from agentnode.handler.adapters import state_of
 from agentnode.handler.base_context import BaseContext
-from agentnode.handler.postponing import Suspend, can_postpone, postpone
+from agentnode.handler.postponing import StepPostponed, Suspend, can_postpone, postpone
+from agentnode.replay.scope import current_step
 from coord.common.durations import backoff
+
+_T = TypeVar("_T")
 
 _BRIEF_MS: Final = 2_000
 _IN_PLACE_MS: Final = 5_000  # a waiting thread notices a cancellation after this time
@@ -40,7 +44,8 @@ def needs_admission(ctx: BaseContext) -> bool:
 
 class Admission:
     """The admission of one request, which costs each budget at most the amount in `costs`. Call
-    `release` when the request's real cost has been charged, or if it is not sent."""
+    `release` when the request's real cost has been charged, or if it is not sent. Until then,
+    `on_blocking` is called every few seconds while another request of the run waits in place."""
 
     def __init__(self, ctx: BaseContext, costs: Mapping[str, int]) -> None:
         self._ctx, self._loop = ctx, ctx._services.loop
@@ -49,14 +54,16 @@ class Admission:
         if place is not None and (own := [n for name, n in costs.items() if name.endswith(BUDGET)]):
             self._costs = dict.fromkeys(place.limits_around, sum(own)) | self._costs
         self._uses: list[Use] = []
+        self._step = current_step()
+        self._admitted: set[Admission] = state_of(ctx).setdefault(__name__, set())  # of this run
+        self.on_blocking: Callable[[], None] = lambda: None
 
     async def wait(self) -> None:
         """Return when the request may be sent, or postpone the step. Any event loop may call it."""
-        work = self._admit(may_give_up=can_postpone(self._ctx))
-        if asyncio.get_running_loop() is self._loop:
-            self._postpone_for(await work)
-        else:
-            self._postpone_for(await asyncio.wrap_future(self._on_loop(work)))
+        is_on_loop, work = asyncio.get_running_loop() is self._loop, self._admit()
+        postponed = await (work if is_on_loop else asyncio.wrap_future(self._on_loop(work)))
+        if postponed is not None:
+            raise postponed
 
     def wait_blocking(self) -> None:
         """Do the same as `wait`, in a thread."""
@@ -65,12 +72,13 @@ class Admission:
             ctx._run.doubt("admission", _BLOCKS_THE_LOOP)
             return
         try:
-            refused = self._on_loop(self._admit(may_give_up=can_postpone(ctx))).result()
+            postponed = self._on_loop(self._admit()).result()
         except concurrent.futures.CancelledError:
             raise TaskCancelledError("the worker has stopped") from None
-        self._postpone_for(refused)
+        if postponed is not None:
+            raise postponed
 
-    def _on_loop(self, work: Coroutine[Any, Any, str]) -> concurrent.futures.Future[str]:
+    def _on_loop(self, work: Coroutine[Any, Any, _T]) -> concurrent.futures.Future[_T]:
         try:
             self._ctx._check_process()
             return asyncio.run_coroutine_threadsafe(work, self._loop)
@@ -84,28 +92,58 @@ class Admission:
             self._loop.call_soon_threadsafe(self._start_release)
 
     def _start_release(self) -> None:
+        self._admitted.discard(self)
         if self._uses:
-            task = self._loop.create_task(self._give_back())
-            _releasing.add(task)
-            task.add_done_callback(_releasing.discard)
+            _in_background(self._give_back())
 
     async def _give_back(self) -> None:
         for use in tuple(self._uses):
             await use.give_back()
             self._uses = [one for one in self._uses if one is not use]
 
-    async def _admit(self, *, may_give_up: bool) -> str:
-        """Return "" once every budget has admitted the request, or else the one that has not."""
-        ctx, refused = self._ctx, await self._ask(_BRIEF_MS)
-        if refused:
-            get_logger("agentnode.task").info(
-                "model request waits for a hard budget", **ctx._held.log_fields, limit=refused
+    async def _admit(self) -> StepPostponed | None:
+        """Return None once every budget has admitted the request, or else what ends its step. This
+        runs on the worker's loop, so no step is postponed just as it sends another request."""
+        ctx = self._ctx
+        try:
+            if refused := await self._ask(_BRIEF_MS):
+                get_logger("agentnode.task").info(
+                    "model request waits for a hard budget", **ctx._held.log_fields, limit=refused
+                )
+                await self._wait_for(refused)
+        except StepPostponed as postponed:
+            return postponed
+        except asyncio.CancelledError:
+            if not self._is_discarded:
+                self._withdraw()
+            raise
+        if self._is_discarded:
+            return StepPostponed("the step runs again, and then sends this request")
+        self._admitted.add(self)
+        return None
+
+    @property
+    def _is_discarded(self) -> bool:
+        return self._step is not None and self._step.is_discarded
+
+    async def _wait_for(self, refused: str) -> None:
+        ctx, is_alone = self._ctx, all(one._step is not self._step for one in self._admitted)
+        if is_alone and can_postpone(ctx) and not self._is_discarded:
+            reason = (
+                f"hard budget {refused!r} is spent or reserved: raise it, or wait for its reset"
             )
-        if refused and not may_give_up:
-            with ctx._services.lend_slot(ctx._held):
-                while refused:
-                    refused = await self._ask(_IN_PLACE_MS, refused)
-        return refused
+            postpone(ctx, reason, wait=self._until_room)
+        with ctx._services.lend_slot(ctx._held):
+            while refused and not self._is_discarded:
+                for one in tuple(self._admitted):
+                    one.on_blocking()
+                refused = await self._ask(_IN_PLACE_MS, refused)
+
+    def _withdraw(self) -> None:
+        """Keep the cluster from holding the task back for a request that the handler gave up."""
+        ctx = self._ctx
+        for name in self._costs if ctx._run.is_recording else ():
+            _in_background(withdraw_request(ctx._services.limits, ctx._held, name))
 
     async def _ask(self, wait_ms: int, refused: str = "") -> str:
         """Reserve the cost of all budgets, or of none. Return the name of one that refuses.
@@ -123,11 +161,6 @@ class Admission:
                 return name
         return ""
 
-    def _postpone_for(self, budget: str) -> None:
-        if budget:
-            reason = f"hard budget {budget!r} is spent or reserved: raise it, or wait for its reset"
-            postpone(self._ctx, reason, wait=self._until_room)
-
     async def _until_room(self, suspend: Suspend) -> None:
         """Suspend the task. While its other steps keep it running, ask again from time to time."""
         probe, pause_ms = Admission(self._ctx, self._costs), _RECHECK_MS[0]
@@ -135,5 +168,13 @@ class Admission:
             await suspend((), pause_ms)
             while await probe._ask(0):
                 await suspend((), pause_ms := backoff(pause_ms, _RECHECK_MS[1]))
+        except asyncio.CancelledError:
+            self._withdraw()
+            raise
         finally:
             probe.release()
+
+
+def _in_background(work: Coroutine[Any, Any, None]) -> None:
+    _releasing.add(task := asyncio.create_task(work))
+    task.add_done_callback(_releasing.discard)

@@ -35,6 +35,7 @@ from agentnode.replay.retries import Policy
 from agentnode.replay.run import Run, RunLocks, Send, Visit
 from agentnode.replay.scope import Given, Scope
 from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.replay.task_groups import leftover_cancellations
 from agentnode.replay.tries import Tries
 from agentnode.replay.unreadable import keep_fields, read_recorded
 from agentnode.replay.waits import Pending
@@ -368,6 +369,8 @@ class DurableCall:
                 except (asyncio.CancelledError, GeneratorExit, TaskSuspended):
                     raise
                 except BaseException as error:
+                    if tries.may_follow(error):
+                        self._take_back(leftover_cancellations(error))
                     if not tries.is_postponed and (self._was_cancelled or not tries.allow(error)):
                         raise
                 tries.end()
@@ -583,6 +586,11 @@ class DurableCall:
     @property
     def _was_cancelled(self) -> bool:
         return self._task is not None and self._task.cancelling() > self._cancels
+
+    def _take_back(self, cancellations: int) -> None:
+        for _ in range(cancellations):
+            if self._task is not None and self._was_cancelled:
+                self._task.uncancel()
 
     def _timeouts(self) -> dict[str, timeouts.Timer]:
         return {} if self._branch is None else timeouts.enclosing(self._branch)

@@ -52,6 +52,7 @@ class Scope:
         "has_emitted",
         "has_nested",
         "has_read_key",
+        "is_discarded",
         "is_paid",
         "outer",
         "owner",
@@ -73,6 +74,7 @@ class Scope:
         self.has_emitted = False
         self.has_nested = False  # it has made a durable call of its own
         self.has_read_key = False
+        self.is_discarded = False  # another try of the step follows
         self.is_paid = False  # see `note_payment`
         self.requests = 0  # to models, except those that were rejected
         self.tries: Any = None  # of a step: see `agentnode.replay.tries`

@@ -136,6 +136,11 @@ class Tries:
 
     # ---- after a try
 
+    def may_follow(self, error: BaseException) -> bool:
+        """Return whether any of the reasons for another try may apply to this error."""
+        is_outage = self._run.is_strict and outage_delay_ms(error) is not None
+        return self.is_postponed or self._policy is not None or is_outage
+
     def allow(self, error: BaseException) -> bool:
         """Return whether the step is tried again after this error."""
         run, scope = self._run, self.scope
@@ -176,6 +181,8 @@ class Tries:
     def _plan(self, failure: Failed, pause_ms: float, wait: OwnWait | None = None) -> None:
         self._reason = failure.error.partition("\n")[0][:_MAX_ERROR_CHARS]
         self._pause_ms, self._own_wait, self._is_fault = pause_ms, wait, failure.fault
+        if self.scope is not None:
+            self.scope.is_discarded = True
 
     def end(self) -> None:
         """Close a try that another one follows, in the step's own thread."""

@@ -218,3 +218,18 @@ async def test_runs_resume_through_the_probe_of_a_keyed_breaker(cluster):
     await cluster.advance(24)
     assert len(provider.requests) == sent
     assert [await one.result() for one in handles] == [TEXT] * 5
+
+
+async def test_a_step_with_a_task_group_waits_too(cluster):
+    provider = Provider(503, "ok")
+    ways = provider.ways()
+
+    async def ask():
+        async with asyncio.TaskGroup() as group:
+            answer = group.create_task(ways.openai("Hi"))
+        return answer.result()
+
+    async def work(ctx: Context):
+        return await ctx.step(lambda: ask(), key="ask")  # noqa: PLW0108
+
+    assert await (await start(cluster, work)).result() == TEXT
