@@ -9,18 +9,24 @@ from contextvars import ContextVar
 from typing import Any, Final
 
 from agentnode.handler.admission import Admission, needs_admission
+from coord.common import clock
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
+from coord.integrations.model_calls.errors import no_model_call
 from coord.integrations.model_calls.exchange import Exchange
-from coord.integrations.model_calls.prompts import Prompt, output_limit, read_prompt
+from coord.integrations.model_calls.prompts import Prompt, body_of, output_limit, read_prompt
+from coord.integrations.model_calls.unlisted import UnlistedRequest, is_known_to_bill
 
 _MAX_OUTPUT_TOKENS: Final = 128_000  # for a request that sets no limit
 _HIDDEN_INPUT_TOKENS: Final = 1_000  # what a provider adds, such as instructions for using tools
 _EVERYTHING: Final = 10**15
+_UNREAD_S: Final = 30
 
 payer: ContextVar[Callable[[], tuple[Any, Prices]] | None] = ContextVar("payer", default=None)
 """Returns the context of the handler that sends a request, and the request's budgets."""
 
-_sending: Final[dict[int, list[Exchange]]] = {}  # by the `id` of each admitted request
+_sending: Final[
+    dict[int, list[Exchange | UnlistedRequest]]
+] = {}  # by the `id` of each admitted request
 
 
 def blocking(send: Any) -> Any:
@@ -31,7 +37,8 @@ def blocking(send: Any) -> Any:
         if (admission := _admission_for(request)) is None:
             return send(client, request)
         with _reserved(admission, request):
-            admission.wait_blocking()
+            with no_model_call():
+                admission.wait_blocking()
             return send(client, request)
 
     return wrapper
@@ -45,13 +52,14 @@ def asynchronous(send: Any) -> Any:
         if (admission := _admission_for(request)) is None:
             return await send(client, request)
         with _reserved(admission, request):
-            await admission.wait()
+            with no_model_call():
+                await admission.wait()
             return await send(client, request)
 
     return wrapper
 
 
-def note_exchange(request: Any, exchange: Exchange) -> None:
+def note_exchange(request: Any, exchange: Exchange | UnlistedRequest) -> None:
     """Keep the reservation of a request, if it has one, until this exchange has been charged."""
     _sending.get(id(request), []).append(exchange)
 
@@ -69,8 +77,25 @@ def _reserved(admission: Admission, request: Any) -> Iterator[None]:
         _sending.pop(id(request), None)
         if exchanges and exchanges[-1].is_open:  # its response is yet to be read
             exchanges[-1].on_end.append(lambda _: admission.release())
+            admission.on_blocking = _ending_if_unread(exchanges[-1])
         else:
             admission.release()
+
+
+def _ending_if_unread(exchange: Exchange | UnlistedRequest) -> Callable[[], None]:
+    """Return a check that ends an exchange whose stream is no longer read. Otherwise a handler that
+    waits to send its next request would wait forever for its own reservation."""
+    events, since_s = -1, 0.0
+
+    def check() -> None:
+        nonlocal events, since_s
+        before, events = events, 0 if exchange.reply is None else exchange.reply.events
+        if exchange.is_reading or events != before:
+            since_s = clock.now_s()
+        elif clock.now_s() - since_s >= _UNREAD_S:
+            exchange.settle()
+
+    return check
 
 
 def _admission_for(request: Any) -> Admission | None:
@@ -80,7 +105,9 @@ def _admission_for(request: Any) -> Admission | None:
     if not (prices and needs_admission(ctx)):
         return None
     if (found := read_prompt(request.url.path, request)) is None:
-        return None
+        if not is_known_to_bill(request):
+            return None
+        found = Prompt("", Tokens(0, 1)), body if isinstance(body := body_of(request), dict) else {}
     try:
         costs = amounts(prices, _most_tokens(*found, len(request.content)))
     except Exception:  # the exchange reports a price function that fails
@@ -93,5 +120,7 @@ def _most_tokens(prompt: Prompt, body: dict[str, Any], size: int) -> Tokens:
     config = body.get("generationConfig")
     counts = body.get("n"), config.get("candidateCount") if isinstance(config, dict) else None
     answers = max([1, *(one for one in counts if type(one) is int)])
+    if isinstance(texts := body.get("prompt"), list) and texts and type(texts[0]) is not int:
+        answers *= len(texts)  # each prompt of a legacy completion has its own answers
     output = (output_limit(body) or _MAX_OUTPUT_TOKENS) if prompt.estimate.output else 0
     return Tokens(size + _HIDDEN_INPUT_TOKENS, answers * output)

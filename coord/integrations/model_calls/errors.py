@@ -9,6 +9,7 @@ import math
 import re
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from agentnode import Overloaded, PermanentError, StepFailedError
@@ -40,6 +41,7 @@ _NO_CREDIT: Final = re.compile(
 )
 _MAX_RETRY_AFTER_MS: Final = 86_400_000
 _MAX_CAUSES: Final = 16
+_NO_MODEL_CALL: Final = "_coord_no_model_call"
 # With HTTP 429, this means that the request alone exceeds the account's limit of tokens per minute.
 TOO_LARGE: Final = "Request too large"
 # The errors of httpx, httpx2 and botocore that occur before any of a request is sent.
@@ -161,6 +163,21 @@ def is_interruption(error: BaseException) -> bool:
     words = ("Cancelled", "Timeout", "Connection", "GeneratorExit")
     names = (name for one in _causes(error) for name in _class_names(one))
     return any(word in name for name in names for word in words)
+
+
+@contextmanager
+def no_model_call() -> Iterator[None]:
+    """Enclose something that no provider bills, so that its error is not recorded as a call."""
+    try:
+        yield
+    except BaseException as error:
+        vars(error)[_NO_MODEL_CALL] = True
+        raise
+
+
+def is_of_no_model_call(error: BaseException) -> bool:
+    """Return whether an error, or its cause, has left a `no_model_call` block."""
+    return any(_NO_MODEL_CALL in vars(one) for one in _causes(error))
 
 
 def is_overload_event(error: object) -> bool:

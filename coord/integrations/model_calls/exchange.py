@@ -31,6 +31,7 @@ class Exchange:
         self.prices, self.bills = prices, bills
         self.reply: Reply | None = None  # once the client reads the body of a success
         self.is_open = True
+        self.is_reading = False  # the client waits for more of the response
         self.is_recorded = False  # as billed or unknown
         self.failure: Exception | None = None  # of a function in `prices`
         self.on_end: list[Callable[[Exchange], None]] = []

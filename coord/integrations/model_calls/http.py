@@ -11,7 +11,7 @@ import json
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, nullcontext
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any, Final
@@ -86,7 +86,8 @@ def _blocking(send: Any) -> Any:
                 sending.response = observed(client, seen)
             if not sending.repeats_blocking():
                 return sending.result()
-        return send(client, request)
+        with errors.no_model_call() if _is_watched_read(request) else nullcontext():
+            return send(client, request)
 
     return wrapper
 
@@ -117,9 +118,15 @@ def _asynchronous(send: Any) -> Any:
                 sending.response = await observed(client, seen)
             if not await sending.repeats():
                 return sending.result()
-        return await send(client, request)
+        with errors.no_model_call() if _is_watched_read(request) else nullcontext():
+            return await send(client, request)
 
     return wrapper
+
+
+def _is_watched_read(request: Any) -> bool:
+    """Return whether a request inside a watch only reads, as the poll of a batch does."""
+    return observer.get() is not None and request.method == "GET"
 
 
 def _observe(request: Any) -> Observation | None:
@@ -148,12 +155,11 @@ class Observation:
         self.request: Any = None
         self._exchange = exchange
         self._asks_for_usage, self._raises_overloads = asks_for_usage, raises_overloads
-        self._hides_usage = self._wants_stream = self._is_reading = False
+        self._hides_usage = self._wants_stream = False
 
     def prepare(self, request: Any, body: dict[str, Any]) -> None:
         """Choose the request to send. A stream of chat completions has usage only on demand."""
-        if isinstance(self._exchange, Exchange):
-            admission.note_exchange(request, self._exchange)
+        admission.note_exchange(request, self._exchange)
         self.request, self._wants_stream = request, body.get("stream") is True
         options = body.get("stream_options", {})
         may_edit = (
@@ -212,16 +218,16 @@ class Observation:
                 with closing(read(*args, **kwargs)) as chunks:
                     for chunk in chunks:
                         if passed := self._feed(chunk):
-                            self._is_reading = False
+                            self._exchange.is_reading = False
                             yield passed
-                            self._is_reading = True
+                            self._exchange.is_reading = True
                 if rest := self._finish():
                     yield rest
             finally:
                 self._stop(response, "close")
 
         def closed() -> None:
-            if not self._is_reading:
+            if not self._exchange.is_reading:
                 self._stop(response, "close")
             close()
 
@@ -236,16 +242,16 @@ class Observation:
                 async with aclosing(read(*args, **kwargs)) as chunks:
                     async for chunk in chunks:
                         if passed := self._feed(chunk):
-                            self._is_reading = False
+                            self._exchange.is_reading = False
                             yield passed
-                            self._is_reading = True
+                            self._exchange.is_reading = True
                 if rest := self._finish():
                     yield rest
             finally:
                 self._stop(response, "aclose")
 
         async def closed() -> None:
-            if not self._is_reading:
+            if not self._exchange.is_reading:
                 self._stop(response, "aclose")
             await close()
 
@@ -254,7 +260,7 @@ class Observation:
     def _begin_reading(self, response: Any, reader: str) -> None:
         """While it reads, the library closes the response itself, before the last bytes are fed."""
         vars(response).pop(reader, None)
-        self._is_reading = True
+        self._exchange.is_reading = True
 
     def _feed(self, data: bytes) -> bytes:
         reply = self._exchange.reply = self._reply

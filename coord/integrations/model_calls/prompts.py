@@ -46,7 +46,7 @@ def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None
     found = _BILLED.search(path)
     if found is None or found["google"] == "count-tokens":
         return None
-    if not isinstance(body := _body_of(request), dict):
+    if not isinstance(body := body_of(request), dict):
         return None
     # Other APIs have such paths too, but do not name a model.
     model = found["google"] or found["bedrock"] or body.get("model")
@@ -62,13 +62,14 @@ def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None
 
 def unlisted_prompt(request: Any) -> Prompt:
     """Describe a request that `read_prompt` does not recognize, but that has reported usage."""
-    body = _body_of(request)
+    body = body_of(request)
     model = body.get("model") if isinstance(body, dict) else None
     name = model if isinstance(model, str) else ""
     return Prompt(name, Tokens(0, 0), list_prices=ListPrices.NONE)
 
 
-def _body_of(request: Any) -> object:
+def body_of(request: Any) -> object:
+    """Return the JSON or form fields of a request, or None if it has neither."""
     if (form := getattr(request.stream, "fields", None)) is not None:  # files have no value
         return {one.name: getattr(one, "value", None) for one in form}
     try:

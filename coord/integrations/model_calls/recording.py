@@ -109,7 +109,11 @@ def _price(
     usage = usage_in(reported)
     # Other gateways also report 0 if they do not know the price.
     is_free = provider == "openrouter" and field(usage, "cost") == 0 and not field(usage, "is_byok")
-    if (billed := _billed(usage)) or is_free:
+    # Pydantic AI's cost is a list price too, which it takes from any vendor of the model.
+    is_guess = not is_listed and (
+        is_priced_by_pydantic_ai(usage) or field(reported, "provider_url")
+    )
+    if not is_guess and ((billed := _billed(usage)) or is_free):
         return billed, provider
     if not is_listed:
         return None, provider
@@ -120,6 +124,11 @@ def _price(
         if (found := list_price(counts, model, provider, tier))[0] is not None:
             return found
     return None, provider
+
+
+def is_priced_by_pydantic_ai(usage: object) -> bool:
+    """Return whether this is a usage object of Pydantic AI, and not a whole response."""
+    return type(usage).__module__ == "pydantic_ai.usage"
 
 
 def _billed(usage: object) -> Decimal:

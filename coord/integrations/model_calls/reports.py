@@ -13,9 +13,10 @@ from coord.client.durations import Duration
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prices import ListPrices, seller_at
-from coord.integrations.model_calls.recording import record, tokens_in
+from coord.integrations.model_calls.recording import is_priced_by_pydantic_ai, record, tokens_in
 from coord.integrations.model_calls.tokens import field
 
+_CONTEXTS: Final = AsyncTaskContext, TaskContext
 _REMEMBERED: Final = 1_000  # the latest requests of each running handler
 _OUTSIDE_ITS_STEP: Final = (
     "charge_usage was given a call that its step has already recorded, and a replay would count it"
@@ -30,6 +31,7 @@ class _Seen:
     steps: tuple[str, ...]
     exchange: Exchange | None
     budgets: set[str]
+    model: str
     provider: str
     list_prices: ListPrices
     tokens: Tokens = Tokens(0, 0)  # noqa: RUF009 - immutable
@@ -43,16 +45,21 @@ class _Seen:
         if exchange is not None and (reply := exchange.reply) is not None:
             self.tokens, self.is_stream = exchange.tokens, reply.is_stream
             self.response_id = reply.summary.get("id")
+            self.model = str(reply.summary.get("model") or self.model)
 
 
 _lock: Final = threading.RLock()  # the garbage collector may end a stream at any time
 
 
 def remember(
-    ctx: AsyncTaskContext | TaskContext, exchange: Exchange, provider: str, list_prices: ListPrices
+    ctx: AsyncTaskContext | TaskContext,
+    exchange: Exchange,
+    model: str,
+    provider: str,
+    list_prices: ListPrices,
 ) -> None:
     """Keep a later report of this request's usage from counting it again."""
-    seen = _Seen(enclosing_steps(), exchange, set(), provider, list_prices)
+    seen = _Seen(enclosing_steps(), exchange, set(), model, provider, list_prices)
     with _lock:
         recent = _recent(ctx)
         recent.append(seen)
@@ -84,7 +91,7 @@ def charge(
     tokens = tokens_in(reported)
     charges: dict[str, int] | None
     calls: list[_Seen] = []
-    if not issubclass(type(ctx), AsyncTaskContext | TaskContext):  # a test's stand-in
+    if not issubclass(type(ctx), _CONTEXTS):  # a test's stand-in
         charges = amounts(prices, tokens)
     else:
         with _lock:
@@ -94,6 +101,8 @@ def charge(
         charges, list_prices = {}, ListPrices.ALL
         if not provider:
             provider, list_prices = _seller_of(calls, reported)
+            if is_priced_by_pydantic_ai(reported) and issubclass(type(ctx), _CONTEXTS):
+                list_prices = _prices_of_total(ctx, calls)
         try:
             charges = amounts(prices, tokens)
         finally:  # it has been paid for, even if a price function fails
@@ -122,6 +131,16 @@ def _seller_of(calls: list[_Seen], reported: object) -> tuple[str, ListPrices]:
         return calls[0].provider, calls[0].list_prices
     url = field(reported, "provider_url")
     return "", seller_at(url)[1] if url and isinstance(url, str) else ListPrices.ALL
+
+
+def _prices_of_total(ctx: AsyncTaskContext | TaskContext, calls: list[_Seen]) -> ListPrices:
+    """A total of Pydantic AI names no model or address, so the requests behind it decide."""
+    step = enclosing_steps()[0]
+    with _lock:
+        pending = [one for one in tuple(_recent(ctx)) if not (one.is_recorded or one.is_reported)]
+    behind = calls or [one for one in pending if step in one.steps]
+    is_listed = all(one.list_prices.covers(one.model) for one in behind)
+    return ListPrices.ALL if is_listed else ListPrices.NONE
 
 
 def _rest_of(calls: list[_Seen], prices: Prices) -> dict[str, int] | None:

@@ -144,7 +144,9 @@ class Watch:
         if prompt is None:
             if not is_direct:
                 return None  # it may be any request, and a framework reports its own usage
-            other = UnlistedRequest(url, lambda: self._open(chain, unlisted_prompt(request), url))
+            other = UnlistedRequest(
+                request, lambda: self._open(chain, unlisted_prompt(request), url)
+            )
             return http.Observation(other, False, raises_overloads=False)
         if not chain or (prompt.is_background and not is_direct):
             return None  # the framework or the application polls for the usage
@@ -170,7 +172,7 @@ class Watch:
         )
         for one in chain:
             one._has_seen_request, one._latest = True, exchange
-        remember(self._ctx, exchange, provider, list_prices)
+        remember(self._ctx, exchange, prompt.model, provider, list_prices)
         owner = adapter or (billing or chain)[-1]
         if owner._role is not Role.CLIENT:
             owner._exchanges.add(exchange)
@@ -186,6 +188,8 @@ class Watch:
         is_request = self._role is Role.ADAPTER or (
             self._role is Role.FAILURES and errors.is_fresh_client_error(error)
         )
+        if errors.is_of_no_model_call(error):
+            return
         is_rejected = errors.is_rejection(error)
         if is_request and (is_rejected or errors.is_interruption(error)):
             prompt = Prompt(self._model, Tokens(0, TYPICAL_OUTPUT_TOKENS))

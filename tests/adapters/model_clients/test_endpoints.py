@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from collections.abc import Awaitable, Callable
@@ -23,6 +24,7 @@ from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
 from agentnode import Agent, Context, Retry
+from coord.client import LimitBudget
 from coord.integrations.pydantic_ai import CoordDurability
 from coord.integrations.usage import charge_usage, metered, rate_limits
 from coord.testing import LocalCluster
@@ -59,7 +61,9 @@ def client(url: str, server: Any = model_server) -> openai.AsyncOpenAI:
     return openai.AsyncOpenAI(base_url=url, api_key="dummy", max_retries=0, http_client=http)
 
 
-async def calls_of(body: Callable[[Context], Awaitable[Any]]) -> list[tuple[Any, ...]]:
+async def calls_of(
+    body: Callable[[Context], Awaitable[Any]], budget: LimitBudget | None = None
+) -> list[tuple[Any, ...]]:
     """Return the model, input tokens, output tokens and dollars of each recorded call."""
     agent = Agent()
 
@@ -68,6 +72,8 @@ async def calls_of(body: Callable[[Context], Awaitable[Any]]) -> list[tuple[Any,
         await body(ctx)
 
     async with LocalCluster() as cluster:
+        if budget is not None:
+            await cluster.client.limits.set("tokens", budget=budget)
         cluster.work(agent)
         handle = await work.submit()
         await handle.result()
@@ -94,6 +100,30 @@ async def test_an_open_model_has_the_price_of_its_host(way: str) -> None:
 
     at_groq = float(calc_price(Usage(**USAGE), open_model, provider_id="groq").total_price)
     assert [one[-1] for one in await calls_of(body)] == [None, at_groq, 0.35]
+
+
+@pytest.mark.parametrize("way", ["delegate", "charge_usage"])
+async def test_pydantic_ai_does_not_price_an_open_model_on_an_unknown_host(way: str) -> None:
+    async def body(ctx: Context) -> None:
+        for url, name in (OWN, "gpt-oss-120b"), (OWN, "gpt-4o"):
+            model = OpenAIChatModel(name, provider=OpenAIProvider(openai_client=client(url)))
+            unmetered = pydantic_ai.Agent(model)
+            if way == "charge_usage":
+                response = (await unmetered.run("Hi")).response
+                assert response.usage.cost
+                charge_usage(ctx, None, response)
+                continue
+
+            async def tool(run: pydantic_ai.RunContext[Any]) -> str:
+                for _ in range(2):
+                    await unmetered.run("Hi", usage=run.usage)  # noqa: B023
+                return "done"
+
+            durable = [CoordDurability()]
+            await pydantic_ai.Agent("test", name="a", tools=[tool], capabilities=durable).run("Hi")
+
+    prices = [one[-1] for one in await calls_of(body) if one[0] != "test"]
+    assert prices == [None, 0.7 if way == "delegate" else 0.35]
 
 
 async def test_other_billed_endpoints_count() -> None:
@@ -193,3 +223,35 @@ async def test_a_batch_call_counts_once_at_the_batch_price() -> None:
 
     assert await calls_of(lambda _: assistant.run("Hi")) == [("gpt-4o", *TOKENS, 0.35 / 2)]
     assert states == ["completed"]
+
+
+async def test_a_poll_that_times_out_is_no_model_call() -> None:
+    def server(request: httpx2.Request) -> httpx2.Response:
+        if request.method == "GET":
+            raise httpx2.ReadTimeout("no answer")
+        job = {"id": "job", "status": "validating", "created_at": 1, "endpoint": "/v1/responses"}
+        return httpx2.Response(200, json={**job, "input_file_id": "in"})
+
+    provider = OpenAIProvider(openai_client=client(OPENAI, server))
+    soon = timedelta(milliseconds=100)
+    batching = BatchModelRequests(max_wait=soon, poll_interval=soon)
+    model = OpenAIResponsesModel("gpt-4o", provider=provider)
+    assistant = pydantic_ai.Agent(model, name="a", capabilities=[batching, CoordDurability()])
+
+    async def body(_: Context) -> None:
+        with pytest.raises(Exception, match="timed out"):
+            await assistant.run("Hi")
+
+    assert await calls_of(body) == []
+
+
+async def test_a_request_that_is_cancelled_before_its_admission_is_no_model_call() -> None:
+    model = OpenAIChatModel("gpt-4o", provider=OpenAIProvider(openai_client=client(OPENAI)))
+    assistant = pydantic_ai.Agent(model, name="a", capabilities=[CoordDurability(budget="tokens")])
+
+    async def body(_: Context) -> None:
+        await assistant.run("Hi")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(assistant.run("Again"), 1)
+
+    assert await calls_of(body, LimitBudget(1, hard=True)) == [("gpt-4o", *TOKENS, 0.35)]

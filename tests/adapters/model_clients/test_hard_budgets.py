@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections import Counter
+from contextlib import suppress
 from datetime import UTC, datetime
 
 import pytest
@@ -27,6 +28,11 @@ INPUT, OUTPUT = 100, 4_900  # far more than a request is estimated to cost
 PRICE = INPUT + OUTPUT
 
 
+async def each(pieces):
+    for one in pieces:
+        yield one
+
+
 class Provider:
     """Bills each user, and takes 300 ms to answer an async client."""
 
@@ -42,8 +48,10 @@ class Provider:
     def _answer(self, request):
         body = json.loads(request.content)
         self.bills[body["user"]] += PRICE
-        form, pieces = respond(request.url.path, body, INPUT, OUTPUT)
-        return httpx2.Response(200, headers={"content-type": form}, content=b"".join(pieces))
+        path = request.url.path.replace("/rerank", "/chat/completions")
+        form, pieces = respond(path, body, INPUT, OUTPUT)
+        content = each(pieces) if body.get("stream") else b"".join(pieces)
+        return httpx2.Response(200, headers={"content-type": form}, content=content)
 
     async def _answer_later(self, request):
         self.open += 1
@@ -236,6 +244,166 @@ async def test_parallel_steps_suspend_once_the_last_has_to_wait():
         await cluster.client.limits.delete("tokens")
         await run.result()
         assert provider.bills == dict.fromkeys("abc", PRICE)
+
+
+async def test_a_step_is_not_postponed_once_its_other_request_is_billed():
+    agent = Agent(strict=True)
+
+    async def both() -> None:
+        await asyncio.gather(ask("a"), ask("b"))
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(both)
+
+    async with checked_cluster() as cluster:
+        await cluster.client.limits.set("tokens", budget=LimitBudget(1, hard=True))
+        cluster.work(agent)
+        run = await work.submit()
+        await cluster.advance(seconds=60)
+        await cluster.client.limits.set("tokens", budget=LimitBudget(10**6, hard=True))
+        await run.result()
+        assert provider.bills == dict.fromkeys("ab", PRICE)
+
+
+async def test_a_postponed_step_sends_none_of_its_other_requests():
+    agent = Agent(strict=True)
+
+    async def slow() -> None:
+        await asyncio.sleep(20)
+
+    async def later() -> None:
+        await asyncio.sleep(1.5)
+        await ask("b")
+
+    async def both() -> None:
+        await asyncio.gather(ask("a"), later())
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask, "first")
+        await asyncio.gather(ctx.step(both), ctx.step(slow))
+
+    async with checked_cluster() as cluster:
+        await cluster.client.limits.set("tokens", budget=LimitBudget(1, hard=True))
+        cluster.work(agent)
+        run = await work.submit()
+        await cluster.advance(seconds=3)  # "a" has given up, and "b" still waits
+        await cluster.client.limits.set("tokens", budget=LimitBudget(10**6, hard=True))
+        await run.result()
+        assert provider.bills == dict.fromkeys(["first", "a", "b"], PRICE)
+
+
+async def test_a_task_group_in_a_step_waits_without_polling():
+    agent = Agent(strict=True)
+
+    async def both() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ask("a"))
+            await asyncio.sleep(1)
+            group.create_task(ask("b"))
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask, "first")
+        await ctx.step(both)
+
+    async with checked_cluster() as cluster:
+        client = cluster.client
+        await client.limits.set("tokens", budget=LimitBudget(1, hard=True))
+        cluster.work(agent)
+        run = await work.submit()
+        await cluster.advance(seconds=10)
+        before = await client.tasks.get(run.task_id)
+        await cluster.advance(seconds=60)
+        assert await client.tasks.get(run.task_id) == before
+        await client.limits.set("tokens", budget=LimitBudget(10**6, hard=True))
+        await run.result()
+        assert provider.bills == dict.fromkeys(["first", "a", "b"], PRICE)
+
+
+@pytest.mark.parametrize("seconds", [1, 20])
+async def test_a_run_that_has_given_up_its_request_does_not_wait_for_the_budget(seconds):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask, "first")
+        with suppress(TimeoutError):
+            await asyncio.wait_for(ctx.step(ask, "second"), seconds)
+        await ctx.sleep(5_000)
+
+    async with checked_cluster() as cluster:
+        await cluster.client.limits.set("tokens", budget=LimitBudget(1, hard=True))
+        cluster.work(agent)
+        assert await states(cluster, [await work.submit()]) == {TaskState.COMPLETED: 1}
+        assert provider.bills == {"first": PRICE}
+
+
+async def test_a_stream_that_is_left_unread_does_not_block_the_next_request():
+    agent = Agent(strict=True)
+
+    async def peek() -> None:
+        for user in "ab":
+            stream = await provider.llm.chat.completions.create(**question(user, stream=True))
+            await anext(stream)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(peek)
+
+    async with checked_cluster() as cluster:
+        limits = cluster.client.limits
+        await limits.set("tokens", budget=LimitBudget(100_000, hard=True))
+        cluster.work(agent)
+        assert await states(cluster, [await work.submit()]) == {TaskState.COMPLETED: 1}
+        assert provider.bills == dict.fromkeys("ab", PRICE)
+        assert (await limits.get("tokens")).in_use == 0
+
+
+async def test_an_unlisted_endpoint_waits_once_it_has_reported_usage():
+    agent = Agent(strict=True)
+
+    async def rerank(number: int) -> None:
+        await provider.llm.post("/rerank", body=question("acme"), cast_to=object)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(rerank, 0)
+        await asyncio.gather(*[ctx.step(rerank, number) for number in range(1, 5)])
+
+    async with checked_cluster() as cluster:
+        limits = cluster.client.limits
+        await limits.set("tokens", budget=LimitBudget(PRICE + 1, hard=True))
+        cluster.work(agent)
+        assert await states(cluster, [await work.submit()]) == {TaskState.READY: 1}
+        used = await limits.get("tokens")
+        assert (used.spent, used.in_use, provider.bills.total()) == (2 * PRICE, 0, 2 * PRICE)
+
+
+@pytest.mark.parametrize(("by", "seconds"), [("", 1), ("", 2.8), ("", 60), ("tenant", 60)])
+async def test_removing_hard_releases_a_waiting_run(by, seconds):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        for user in "ab":
+            await ctx.step(ask, user)
+
+    @agent.task(limits={"tokens": 1})
+    async def limited() -> None:
+        pass
+
+    async with checked_cluster() as cluster:
+        limits = cluster.client.limits
+        await limits.set("tokens", budget=LimitBudget(10, hard=True), by=by)
+        cluster.work(agent)
+        run = await work.submit()
+        await cluster.advance(seconds=seconds)
+        other = await limited.submit()
+        await limits.set("tokens", budget=LimitBudget(10), by=by)
+        assert await states(cluster, [run]) == {TaskState.COMPLETED: 1}
+        assert await states(cluster, [other]) == {TaskState.READY: 1}
 
 
 async def test_a_lost_worker_is_not_charged_the_reservation():
