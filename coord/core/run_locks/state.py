@@ -69,6 +69,6 @@ def check(state: State) -> None:
         if task.finished:
             invariant(lock is None and waiter is None, "a finished task has no locks", at)
         elif block.stage == Stage.WAITING:
-            invariant(waiter is not None, "a task is told how its wait has ended", at)
+            invariant(waiter is not None, "a waiting block is in its queue", at)
         elif task.lease is not None:
             invariant(lock is not None, "a task runs only while it has its locks", at)

@@ -37,16 +37,20 @@ def _marks(status: ClusterStatus, namespace: str) -> Any:
 
 
 def note_pruning(
-    connection: sa.Connection, status: ClusterStatus, namespace: str, newest_ms: int
+    connection: sa.Connection, status: ClusterStatus, namespace: str, newest_unix_ms: int
 ) -> None:
     """Advance the mark of the present history, in the transaction that deletes markers."""
     own = sa.and_(_marks(status, namespace), _is_of_present_history(status))
     earlier_ms = connection.scalar(sa.select(sa.func.max(TABLE.c.written_unix_ms)).where(own))
-    if earlier_ms is not None and earlier_ms >= newest_ms:
+    if earlier_ms is not None and earlier_ms >= newest_unix_ms:
         return
-    connection.execute(TABLE.delete().where(own, TABLE.c.written_unix_ms < newest_ms))
+    connection.execute(TABLE.delete().where(own, TABLE.c.written_unix_ms < newest_unix_ms))
     row = {"idempotency_key": _PREFIX + uuid.uuid4().hex[:30], "task_id": ""}
-    times = {"submitted_unix_ms": 0, "fencing_token": status.revision, "written_unix_ms": newest_ms}
+    times = {
+        "submitted_unix_ms": 0,
+        "fencing_token": status.revision,
+        "written_unix_ms": newest_unix_ms,
+    }
     connection.execute(TABLE.insert(), {**row, **times, **_owner(status, namespace)})
 
 

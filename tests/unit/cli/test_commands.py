@@ -124,6 +124,7 @@ def test_an_unreachable_cluster_is_named_with_its_addresses(cli: Cli) -> None:
 
 
 def test_a_number_beyond_the_protocol_is_a_usage_error(cli: Cli) -> None:
+    cli.client.replies["locks.get"] = None
     cli.client.replies["locks.release_by_token"] = ValueError("Value out of range: 1")
     result = cli("lock", "release", "l", "--token", "99999999999999999999999")
     assert (result.code, result.err.count("\n"), cli.client.calls) == (2, 1, [])
