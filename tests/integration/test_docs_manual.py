@@ -28,6 +28,7 @@ PRINTED = {
     "reference/client-conventions.md": ["this token is read-only\n"],
     "guides/coordination.md": [
         "done\n",
+        r"(?s).*\[10, 20, 30\]\n.*",
         "first\n",
         "True\nTrue\nFalse\n",
         "True\n",
