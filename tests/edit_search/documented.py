@@ -76,6 +76,12 @@ class bank:
     async def refund(order, idempotency_key=""):
         world.pay(order, idempotency_key=idempotency_key)
 """,
+    "coordination": """
+async def read(account: str) -> int:
+    return len(world.model(account))
+async def write(account: str, balance: int, grant) -> None:
+    world.model(account, balance)
+""",
     "topics": _BANK,
     "workflow-failures": "down = ()",
     "chat": _CHAT,
@@ -105,12 +111,14 @@ class model:
     async def stream(ctx, messages):
         return (await model.ask(ctx, messages))["content"]
 class books:
-    engine = add_refund = lambda: None
+    engine = add_refund = remove_refund = lambda: None
 async def transaction(ctx, engine, f, *args):
     pass
 class shop:
     def price_of(order):
         return 1_000
+    async def recall_parcel(order):
+        pass
     async def status_of(order):
         return "lost"
     async def transfer(client, order, idempotency_key, reference):
