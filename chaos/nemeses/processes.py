@@ -79,12 +79,17 @@ class Failover(Kill):
 
 
 class LostMinority(Kill):
-    """Kill as many nodes as the cluster can do without, for a long time."""
+    """Kill as many nodes as the cluster can do without, for a long time. The fault lasts until they
+    respond again, or the next one would leave no majority."""
 
     name: ClassVar[str] = "lost-minority"
     variants: ClassVar[tuple[str, ...]] = ("minority",)
     often: ClassVar[tuple[str, ...]] = ()
     hold_s: ClassVar[tuple[float, float]] = (12.0, 20.0)
+
+    async def end(self) -> None:
+        await super().end()
+        await until_responding(self.cluster, set(self.cluster.running()))
 
 
 class Restart(Nemesis):

@@ -70,6 +70,7 @@ async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTe
     assert len(cluster.running()) == 2
     assert await writes(cluster), "the majority goes on"
     await lost.end()
+    assert len(await cluster.roles()) == len(pids), "the next fault would leave no majority"
     assert await writes(cluster)
 
     pids = {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}
