@@ -21,12 +21,12 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Build]:
     return {commit: extract(commit, tmp_path_factory.mktemp("release")) for commit in OLD_COMMITS}
 
 
-# CI leaves out 0.3.0, whose log `test_released_data.py` replays.
+# CI leaves out 0.3.0 and 0.4.0, whose logs `test_released_data.py` replays.
 @pytest.fixture(
     scope="session",
     params=[
-        pytest.param(one, marks=[pytest.mark.long] * (one == RELEASES["0.3.0"]))
-        for one in OLD_COMMITS
+        pytest.param(one, marks=[pytest.mark.long] * (name in ("0.3.0", "0.4.0")))
+        for name, one in RELEASES.items()
     ],
 )
 def old(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:

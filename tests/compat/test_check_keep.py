@@ -80,7 +80,8 @@ class Site:
 
 
 @pytest.mark.parametrize(
-    "commit", ["1a8ec2bd", pytest.param("7790d73a", marks=pytest.mark.long), "c3f079b5"]
+    "commit",
+    ["1a8ec2bd", *(pytest.param(one, marks=pytest.mark.long) for one in ("7790d73a", "c3f079b5"))],
 )
 async def test_old_and_new_workers_continue_a_kept_run(releases, commit, tmp_path):
     async with local_node() as node, Client(node.address) as client:

@@ -128,7 +128,7 @@ def test_planted_breaks_are_caught(released: Path, tmp_path: Path) -> None:
     [
         ("go", "coordpb/coord/v1/task_grpc.pb.go"),
         ("java", "coord/v1/TasksGrpc.java"),
-        ("typescript", "coord/v1/task_pb.ts"),
+        pytest.param("typescript", "coord/v1/task_pb.ts", marks=pytest.mark.long),
     ],
 )
 def test_buf_and_protoc_generate_the_same_files(language: str, file: str, tmp_path: Path) -> None:

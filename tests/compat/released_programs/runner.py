@@ -28,7 +28,7 @@ from tests.compat.released_programs.program import PROGRAMS, Program
 from tests.compat.released_programs.programs import load
 from tests.compat.released_programs.world import world
 
-QUICK_STRIDE = 5  # odd, so that it selects crashes both before and after writes
+QUICK_STRIDE = 13  # odd, so that it selects crashes both before and after writes
 _PAUSE_S = 300  # longer than the recovery from any fault
 _MAX_PAUSES = 6
 _LEASE_TTL_MS = 30_000

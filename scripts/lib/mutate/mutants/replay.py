@@ -71,7 +71,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "agentnode/replay/order.py",
         "(position, next(self._numbers), turn)",
         "(0, next(self._numbers), turn)",
-        _PROGRAMS,
+        f"{_PROGRAMS}::test_small_programs_interrupted_at_every_point",
     ),
     mutant(
         "caught-failure-runs-again",
