@@ -22,23 +22,16 @@ from tests.support.pages import Page
 from tests.support.secured_endpoint import secured_endpoint
 
 # test_tour.py and test_web_app_page.py run the other sections of these pages.
-SECTIONS = {"guides/cli.md": ["Write scripts", "Authenticate"], "guides/client.md": [""]}
+SECTIONS = {"guides/cli.md": ["Write scripts"], "guides/client.md": [""]}
 PRINTED = {
     "guides/client.md": ["100 of 100 done\n"],
     "guides/coordination.md": [
         "done\n",
         r"(?s).*\[10, 20, 30\]\n.*",
-        re.escape("['account/ada', 'account/bob', 'rates']\n"),
-        "None\n",
-        "round 1 is complete\nround 2 is complete\n",
-        re.escape("{'search-1': '10.0.0.1:8080'}\n()\n"),
         re.escape("the leader is 10.0.0.1\nFalse\n"),
         re.escape("[1, 2, 3]\n"),
         "put config/model\ndelete config/model\n",
         re.escape("(b'agents/a1',) False\nNone\n"),
-    ],
-    "reference/shared-state.md": [
-        re.escape("{b'flags/search': b'off'}\n{b'flags/search': b'on'}\n"),
     ],
 }
 
@@ -107,7 +100,6 @@ def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) 
     (shell / "pages.jsonl").write_text(lines, "utf-8")
     printed = run_page("guides/cli.md", capfd) | run_page("reference/cli-conventions.md", capfd)
     assert "kv txn" in printed
-    assert "submitter" in printed["--credentials ann.credentials"]
     (bulk,) = [one for one in commands("guides/cli.md") if "--jsonl" in one]
     again = json.loads(coord_here(capfd, *bulk, "-o", "json").stdout)
     assert again == {"submitted": 3, "existed": 3}

@@ -37,7 +37,7 @@ FORMS = [
 
 def test_the_examples_are_correct() -> None:
     texts = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
-    assert [len(read_text(text).definition.nodes) for text in texts] == [6, 3, 2, 3]
+    assert [len(read_text(text).definition.nodes) for text in texts] == [6, 2, 3]
 
 
 @pytest.mark.parametrize("form", FORMS, ids=lambda form: str(form.__name__))

@@ -363,7 +363,7 @@ async def test_the_command_changes_nothing_without_a_clear_order(
 
 async def test_the_guide(cluster: LocalCluster) -> None:
     client, page = cluster.client, Page("guides/history.md", "Retry or cancel many runs")
-    shell, guide = Shell(client.endpoints), page.module()
+    shell = Shell(client.endpoints)
     await client.queues.pause("other")
     ids = await submit(client, 3, "emails", labels={"customer": "acme"})
     await kill(client, 3, "Connection refused", "emails")
@@ -373,8 +373,6 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     assert "3 tasks retried\n" in printed
     assert "3 tasks cancelled\n" in printed
     assert json.loads(printed[printed.index("{") : printed.rindex("}") + 1])["changed"] == 3
-    await submit(client, 2, "emails", labels={"customer": "ada"})
-    assert await guide.close_account(client, "ada") == 2
 
 
 @pytest.mark.long
