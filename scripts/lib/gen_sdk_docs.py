@@ -120,7 +120,8 @@ def _class(name: str, kind: type) -> Iterator[str]:
 def _merged(awaited: str, blocking: str) -> str:
     """Return the fuller docstring of a pair of methods. If the async one refers to the other, its
     sentences between the summary and that reference apply only to coroutines."""
-    if remarks := re.fullmatch(r".+?\.\s+(.*?)See\s+`[\w.]+`\.\s*", awaited, re.DOTALL):
+    remarks = re.fullmatch(r".+?\.\s+(.*?)See\s+`[\w.]+`\.\s*", awaited, re.DOTALL)
+    if remarks and blocking:
         return f"{blocking}\n\n**In a coroutine:** {remarks[1]}" if remarks[1] else blocking
     return awaited if "block" in blocking.lower() else max(awaited, blocking, key=len)
 
