@@ -1,4 +1,6 @@
-"""The edit search finds no fault in today's code, and finds the known faults of release 0.4.0."""
+"""The edit search finds no fault in today's code, and finds the known faults of release 0.4.0.
+
+The release gate also runs the long tests that are marked as slow."""
 
 import ast
 import os
@@ -39,14 +41,16 @@ async def assert_no_faults(verdicts):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 async def test_a_few_cases_have_no_fault():
     corpus = [one for name, one in programs().items() if name.startswith("corpus.")]
     await assert_no_faults(sample(corpus, len(corpus)))
 
 
 @pytest.mark.slow
-async def test_a_sample_has_no_fault():
-    await assert_no_faults(sample(list(programs().values()), 250))
+@pytest.mark.parametrize("size", [15, pytest.param(250, marks=pytest.mark.long)])
+async def test_a_sample_has_no_fault(size):
+    await assert_no_faults(sample(list(programs().values()), size))
 
 
 @pytest.mark.long

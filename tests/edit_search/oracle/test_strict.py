@@ -32,9 +32,10 @@ async def test_strict_rules_avoid_a_fault_of_the_default_rules(name):
     assert not verdict.faults, str(verdict)
 
 
-@pytest.mark.slow
-async def test_a_sample_has_no_fault():
-    await assert_no_faults(range(75))
+@pytest.mark.slow  # with this mark, the release gate runs the long form too
+@pytest.mark.parametrize("size", [15, pytest.param(75, marks=pytest.mark.long)])
+async def test_a_sample_has_no_fault(size):
+    await assert_no_faults(range(size))
 
 
 @pytest.mark.long
