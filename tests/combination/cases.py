@@ -10,12 +10,22 @@ from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 
 _POSITIONS = {name: position for position, name in enumerate(PARTS)}
 _MOST_FEATURES = 6
-# These features get cases of their own, at the end, which only --long runs in full.
+# These features get cases of their own, at the end.
 LONG_FEATURES = frozenset({"lock", "workspace"})
 # A cache hit would skip the write. The default rules warn about that, and a strict run stops.
 IMPOSSIBLE_TRIPLES = [
     {"strict", cache, write} for cache in ("cache", "hit") for write in ("effect", "transaction")
 ]
+# The faults of release 0.3.0, and the law that each breaks.
+RELEASED_FAULTS = {
+    "hedge+commit": "a_result_commits_its_messages_once",
+    "mailbox+budget": "the_sum_of_charges_is_the_amount_spent",
+    "child+budget": "the_sum_of_charges_is_the_amount_spent",
+    "by_name+key": "a_key_has_no_more_holders_than_its_limit",
+    "hit+ordered": "an_ordered_key_finishes_in_order",
+    "schedule+versions": "an_answer_matches_its_order",
+    "restarted+fork": "an_answer_matches_its_order",
+}
 
 
 def in_order(names: Iterable[str]) -> tuple[str, ...]:
@@ -58,6 +68,25 @@ def covering(size: int) -> list[str]:
             names = _completed(seed, ["strict"] * is_strict, missing)
             missing -= covered_by(names, size)
             cases.append("+".join(in_order(names)))
+    return cases
+
+
+@functools.cache
+def sample() -> list[str]:
+    """Return a few cases of `covering(2)` that run every part under both kinds of rules, and
+    every pair that had a fault in a release."""
+    faulty = {in_order(pair.split("+")) for pair in RELEASED_FAULTS}
+
+    def uses(case: str) -> set[tuple]:
+        names = case.split("+")
+        parts = {(name, "strict" in names) for (name,) in covered_by(names, 1)}
+        return parts | (covered_by(names, 2) & faulty)
+
+    used_by = {case: uses(case) for case in covering(2)}
+    missing, cases = set().union(*used_by.values()), []
+    while missing:
+        cases.append(max(used_by, key=lambda case: len(used_by[case] & missing)))
+        missing -= used_by[cases[-1]]
     return cases
 
 

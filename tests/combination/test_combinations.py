@@ -1,14 +1,14 @@
-"""Every law holds for every pair of parts and, with --long, for every triple."""
+"""Every law holds for every part and, with --long, for every pair and triple of parts."""
 
 import asyncio
 
 import pytest
 
-from tests.combination.cases import LONG_FEATURES, covering, in_order, is_possible
+from tests.combination.cases import covering, in_order, is_possible, sample
 from tests.combination.catalog import ORIGINS
 from tests.combination.verdict import judge
 
-# Cases that have found a fault, and that covering the pairs does not guarantee.
+# Cases that have found a fault, and that the sample does not guarantee.
 REGRESSIONS = [
     "node+board+fork",
     "node+cache+children+crash",
@@ -19,10 +19,7 @@ REGRESSIONS = [
     "mailbox+rate+rename",
 ]
 PAIRS = [
-    pytest.param(
-        case,
-        marks=[pytest.mark.slow] + [pytest.mark.long] * bool(LONG_FEATURES & {*case.split("+")}),
-    )
+    pytest.param(case, marks=[pytest.mark.slow] + [pytest.mark.long] * (case not in sample()))
     for case in covering(2)
     if case not in REGRESSIONS
 ]

@@ -5,7 +5,13 @@ from itertools import combinations
 
 import pytest
 
-from tests.combination.cases import IMPOSSIBLE_TRIPLES, covering
+from tests.combination.cases import (
+    IMPOSSIBLE_TRIPLES,
+    RELEASED_FAULTS,
+    covering,
+    is_possible,
+    sample,
+)
 from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 from tests.combination.trial import Trial
 from tests.combination.verdict import judge
@@ -41,6 +47,16 @@ def test_every_part_runs_under_both_kinds_of_rules():
     cases = [set(case.split("+")) for case in covering(2)]
     assert set().union(*(one for one in cases if "strict" not in one)) == PARTS.keys() - {"strict"}
     assert 0.4 < sum("strict" in one for one in cases) / len(cases) < 0.6
+
+
+def test_the_sample_has_every_part_under_the_rules_that_allow_it():
+    cases = [set(case.split("+")) for case in sample()]
+    default = set().union(*(one for one in cases if "strict" not in one))
+    strict = set().union(*(one for one in cases if "strict" in one))
+    assert default == PARTS.keys() - {"strict"}
+    assert strict == {name for name in PARTS if is_possible([name, "strict"])}
+    for pair in RELEASED_FAULTS:
+        assert any(one.issuperset(pair.split("+")) for one in cases), pair
 
 
 def test_parts_have_distinct_names_and_refer_to_existing_ones():

@@ -1,6 +1,6 @@
 """The generated cases and the general laws find the known faults of release 0.3.0.
 
-To save time, this runs only the cases of the covering array that contain the pairs below."""
+To save time, this runs only the cases of the covering array that contain the faulty pairs."""
 
 import os
 import re
@@ -9,17 +9,9 @@ import sys
 
 import pytest
 
+from tests.combination.cases import RELEASED_FAULTS
 from tests.support.old_build import RELEASES, ROOT, extract, why_missing
 
-FAULTS = {
-    "hedge+commit": "a_result_commits_its_messages_once",
-    "mailbox+budget": "the_sum_of_charges_is_the_amount_spent",
-    "child+budget": "the_sum_of_charges_is_the_amount_spent",
-    "by_name+key": "a_key_has_no_more_holders_than_its_limit",
-    "hit+ordered": "an_ordered_key_finishes_in_order",
-    "schedule+versions": "an_answer_matches_its_order",
-    "restarted+fork": "an_answer_matches_its_order",
-}
 CONTROL = "submit+crash"
 NEWER_FEATURES = (
     "allowance",
@@ -42,11 +34,12 @@ NEWER_FEATURES = (
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_faults_of_a_release_are_found(tmp_path):
     if why := why_missing(RELEASES["0.3.0"]):
         pytest.skip(why)
     old = extract(RELEASES["0.3.0"], tmp_path)
-    selection = ["--only", CONTROL, *FAULTS, "--without", *NEWER_FEATURES]
+    selection = ["--only", CONTROL, *RELEASED_FAULTS, "--without", *NEWER_FEATURES]
     ended = subprocess.run(
         [sys.executable, "-m", "tests.combination", *selection],
         env={**os.environ, **old.variables, "PYTHONPATH": f"{old.root}{os.pathsep}{ROOT}"},
@@ -55,6 +48,6 @@ def test_the_faults_of_a_release_are_found(tmp_path):
         check=False,
     )
     verdicts = re.findall(r"^(\S+): (.*(?:\n  .*)*)", ended.stdout, re.MULTILINE)
-    for pair, expected in {**FAULTS, CONTROL: "passed"}.items():
+    for pair, expected in {**RELEASED_FAULTS, CONTROL: "passed"}.items():
         found = [text for case, text in verdicts if set(pair.split("+")) <= set(case.split("+"))]
         assert expected in "".join(found), f"{pair}\n{ended.stdout}\n{ended.stderr}"
