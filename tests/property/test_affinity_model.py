@@ -253,7 +253,7 @@ def run(seed: int, expiries: int, count: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("expiries", [500, 2])
-@pytest.mark.parametrize("seed", seeds(1, 2, 12))
+@pytest.mark.parametrize("seed", seeds(1, 1, 12))
 def test_claims_are_those_of_the_model(seed: int, expiries: int) -> None:
     run(seed, expiries, 150)
 

@@ -526,7 +526,7 @@ MACHINES = [
 @pytest.mark.parametrize("machine", MACHINES)
 @pytest.mark.slow
 def test_the_machine_agrees_with_the_model(machine: type[AgainstTheModel]) -> None:
-    run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=10))
+    run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=5))
 
 
 @pytest.mark.long

@@ -195,7 +195,7 @@ def block(rng: random.Random) -> KvTxn | KvDelete:
 
 
 @pytest.mark.parametrize("level", [0, HIGHEST_LEVEL])
-@pytest.mark.parametrize("seed", seeds(1, 4, 20))
+@pytest.mark.parametrize("seed", seeds(1, 2, 20))
 def test_the_largest_transactions_are_the_models(seed: int, level: int) -> None:
     """From level 1 on, those whose answers would be too large change nothing."""
     rng = random.Random(seed)

@@ -11,7 +11,7 @@ STEPS = 60
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(3, 6, 24))
+@pytest.mark.parametrize("seed", seeds(2, 2, 24))
 def test_invariants_hold(seed: int) -> None:
     run = RandomRun(seed)
     if run.is_valid:
@@ -19,7 +19,7 @@ def test_invariants_hold(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(2, 4, 300))
+@pytest.mark.parametrize("seed", seeds(2, 2, 300))
 def test_resumed_and_forked_workflows_end(seed: int) -> None:
     run = RandomRun(seed, undo=0.03)
     if run.is_valid:

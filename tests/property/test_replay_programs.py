@@ -23,6 +23,11 @@ EDIT_FAILED_ONCE = (34, 41, 53, 122, 158, 161, 208, 220, 325, 365, 488)
 SEEDS = st.integers(0, 2**32)
 
 
+def short_and_long(short, long):
+    sizes = pytest.param(short, marks=pytest.mark.slow), pytest.param(long, marks=pytest.mark.long)
+    return pytest.mark.parametrize("seeds", sizes)
+
+
 def programs(size):
     return SEEDS.map(lambda seed: draw(random.Random(seed), size))
 
@@ -51,11 +56,11 @@ def test_programs_interrupted_at_random_points():
     asyncio.run(at_random([*range(20), *FAILED_ONCE]))
 
 
-@pytest.mark.slow
-def test_strict_programs_never_park():
+@short_and_long(4, 8)
+def test_strict_programs_never_park(seeds):
     async def run():
         async with bench(strict=True) as one:
-            for seed in range(8):
+            for seed in range(seeds):
                 await one.interrupt_messages_at_random(seed)
                 await one.interrupt_at_random(seed, board=seed % 2)
 
@@ -72,16 +77,16 @@ def test_programs_that_use_a_board():
     asyncio.run(run())
 
 
-@pytest.mark.slow
-async def test_programs_with_messages_interrupted_at_random_points():
+@short_and_long(6, 15)
+async def test_programs_with_messages_interrupted_at_random_points(seeds):
     async with bench() as one:
-        for seed in range(15):
+        for seed in range(seeds):
             await one.interrupt_messages_at_random(seed)
 
 
-@pytest.mark.slow
-async def test_edited_programs_keep_their_past_or_are_parked():
-    endings = {(await run_edited(seed))[1] for seed in [*range(30), *EDIT_FAILED_ONCE]}
+@short_and_long(8, 30)
+async def test_edited_programs_keep_their_past_or_are_parked(seeds):
+    endings = {(await run_edited(seed))[1] for seed in [*range(seeds), *EDIT_FAILED_ONCE]}
     assert endings == {"continued", "rolled back", "kept", "rerun"}
 
 
@@ -91,9 +96,7 @@ async def test_the_trials_notice_an_edit_that_goes_undetected(monkeypatch):
         await run_edited(41)
 
 
-@pytest.mark.parametrize(
-    "seeds", [pytest.param(12, marks=pytest.mark.slow), pytest.param(200, marks=pytest.mark.long)]
-)
+@short_and_long(12, 200)
 async def test_check_predicts_what_the_deploy_does(seeds):
     verdicts = {(await run_edited(seed, previews=True))[2] for seed in range(seeds)}
     assert verdicts == {"continue", "parked", "undecided"}

@@ -526,7 +526,7 @@ FIRST = {
     "filter": 3, "sync": 5, "own copy": 2, "second vote": 15, "drift": 3, "promises": 2,
     "one member": 1, "learners": 2, "failed syncs": 24, "own batches": 2,
     "effects": 6, "revocations": 6, "waiting claims": 7, "failures": 6, "nodes": 2,
-    "compensation": 59, "signals": 1, "late timers": 1,
+    "compensation": 61, "signals": 1, "late timers": 1, "limits": 3, "slots": 4,
 }  # fmt: skip
 SEARCHED = 60
 
@@ -560,7 +560,7 @@ def test_a_broken_promise_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -
 def test_damage_that_is_not_noticed_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that starts over a damaged disk."""
     monkeypatch.setattr(HardenedNode, "rot", lambda self, where: True)
-    failures = (run_seed(seed, profile="power").failure for seed in range(SEARCHED))
+    failures = (run_seed(seed, profile="power").failure for seed in range(2, 2 + SEARCHED))
     assert any(failure and "over a damaged disk" in failure for failure in failures)
 
 

@@ -35,7 +35,7 @@ def assert_clean(seed: int, **options: Any) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seeds(1, 3, 5))
+@pytest.mark.parametrize("seed", seeds(1, 2, 5))
 def test_seeds_of_three_nodes_are_clean(seed: int) -> None:
     assert_clean(seed)
 

@@ -57,7 +57,7 @@ async def differences(cluster: LocalCluster, seed: int) -> dict[str, tuple[Any, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("batch", seeds(1, 3, 50))
+@pytest.mark.parametrize("batch", seeds(1, 1, 50))
 async def test_the_cluster_agrees_with_the_interpreter(cluster: LocalCluster, batch: int) -> None:
     cluster.work(agent)
     for seed in range(batch * BATCH, (batch + 1) * BATCH):

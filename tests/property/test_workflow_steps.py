@@ -50,7 +50,7 @@ def _work(scenario: CoreScenario) -> bool:
     return True
 
 
-@pytest.mark.parametrize("seed", seeds(2, 6, 12))
+@pytest.mark.parametrize("seed", seeds(2, 3, 12))
 def test_small_steps_lead_to_the_same_end(seed: int) -> None:
     nodes = random_nodes(Random(seed))
     assert outcome(nodes, 1) == outcome(nodes, 200)

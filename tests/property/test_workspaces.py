@@ -4,13 +4,14 @@ import pytest
 
 from agentnode.workspace.files import Files
 from agentnode.workspace.workspace import Workspace
+from tests.support.effort import seeds
 from tests.support.workspace_trials import trial
 from tests.support.workspaces import disk  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("disk")
 
 
-@pytest.mark.parametrize("seed", [*range(12), 348])
+@pytest.mark.parametrize("seed", [*seeds(0, 3, 12), 348])
 async def test_each_step_finds_the_files_of_an_undisturbed_run(seed):
     assert await trial(seed) == []
 
