@@ -25,7 +25,7 @@ from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
 from coord.core.tasks.commands.reports import FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.node.codec.commands import decode
+from coord.node.codec.commands import decode_request
 from coord.node.codec.kinds import CommandKind
 from coord.node.runtime.proposer import ProposerLimits
 from tests.support.core_machine import new_machine
@@ -44,7 +44,8 @@ def world() -> World:
 def test_an_entry_has_room_for_every_request(world: World, case: Case) -> None:
     message = case.make(world, 1_000)
     raw = message.SerializeToString()
-    estimate = cost_us(world.machine.state, decode(case.kind, raw), len(raw))
+    command, _ = decode_request(case.kind, raw)  # refuses a request with too many parts
+    estimate = cost_us(world.machine.state, command, len(raw))
     assert estimate <= 1_000 * REQUEST_MS * 5 // 4
     assert estimate < ProposerLimits().max_entry_cost_us < ENTRY_MS * 1_000
     assert not isinstance(world.run(case.kind, message).reply, Rejected)

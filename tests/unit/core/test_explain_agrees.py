@@ -19,6 +19,7 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailI
 from coord.core.tasks.commands.submit import CancelTask
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState
+from tests.support.effort import seeds
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 ZONES = ("eu", "us")
@@ -103,7 +104,7 @@ def is_taken(world: SchedulingWorld, workers: list[int], task: Task) -> bool:
     return any(alone.claim(worker) for worker in workers)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(0, 10, len(SEEDS)))
 def test_a_task_is_held_exactly_if_no_worker_can_take_it(seed: int) -> None:
     world, workers = random_world(seed)
     state = world.machine.state

@@ -21,6 +21,7 @@ from coord.core.tasks.commands.reports import (
     ReleaseTasks,
 )
 from coord.core.tasks.commands.submit import CancelTask, RetryTask
+from tests.support.effort import seeds
 from tests.unit.core.test_charging import ESTIMATE, World
 
 BILLED, REJECTED, UNKNOWN, STARTED, WITHDRAWN, CHARGE, STOOD = CallKind
@@ -200,7 +201,7 @@ def test_a_worker_cannot_report_the_kinds_of_the_history(kind):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(0, 2, 6))
 def test_each_request_is_booked_once_however_leases_end(seed):
     draw = random.Random(seed)
     world, leases, ends = Books(by=draw.choice(["", "user"])), [], {}

@@ -179,7 +179,7 @@ def test_below_level_3_there_is_no_order() -> None:
 def test_a_changed_order_holds_for_the_standing_backlog(
     before: dict[str, int], after: dict[str, int], *, reload: bool
 ) -> None:
-    random, q = Random(1), OrderedQueue(FEW)
+    random, q = Random(1), OrderedQueue(FEW, careful=False)
     q.set(**before)
     for _ in range(60):
         q.now_ms += random.randrange(20)
@@ -191,6 +191,7 @@ def test_a_changed_order_holds_for_the_standing_backlog(
             tenant=random.choice(("", "a")),
             type=random.choice("xy"),
         )
+    q.careful = True
     worker = q.worker(4)
     q.set(**after)
     assert q.queue.reorder is not None, "too much for one entry"

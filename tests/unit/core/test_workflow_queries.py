@@ -17,9 +17,9 @@ from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def some() -> CoreScenario:
-    """Ten workflows with attributes; the first two have ended."""
+    """Ten workflows with attributes; the first two have ended. Tests only read them."""
     scenario = CoreScenario()
     for line in ("open a ttl=80000000", "define name=w nodes=a"):
         scenario.run(line)
@@ -41,7 +41,6 @@ def test_the_newest_come_first(some: CoreScenario) -> None:
     assert ids(some) == [f"w{number}" for number in range(9, -1, -1)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "expected"),
     [
@@ -59,7 +58,6 @@ def test_filters(some: CoreScenario, filters: dict[str, Any], expected: list[str
     assert ids(some, **filters) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("attributes", [(), (("one", 1),)])
 @pytest.mark.parametrize("at_once", [2, 3, 5, 10, 2_000])
 def test_pages(

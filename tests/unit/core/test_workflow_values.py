@@ -23,9 +23,9 @@ from tests.support.scenario_files import Scenario, check, read_scenarios
 
 LIST = b'["first-item","second-item"]'
 SCENARIOS = [
-    scenario
+    pytest.param(scenario, marks=[pytest.mark.long] * bool(number % 4))
     for path in sorted((Path(__file__).parents[2] / "scenario" / "core").glob("workflows_*.txt"))
-    for scenario in read_scenarios(path)
+    for number, scenario in enumerate(read_scenarios(path))
     # The traces of these show in which entry a list is gathered.
     if not scenario.title.startswith(("a returned list beside", "flattening takes several"))
 ]

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from bench.bounds.cases import CASES, Case
-from bench.bounds.world import World
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.node.codec import commands
@@ -79,16 +77,6 @@ def test_a_list_that_is_too_long_is_refused_before_its_items_are_decoded(name: s
     with pytest.raises(TooManyPartsError) as raised:
         decode_request(kind, message.SerializeToString())
     assert raised.value.refusal.reason is Reason.TOO_LARGE
-
-
-@pytest.fixture(scope="module")
-def world() -> World:
-    return World(10)
-
-
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_what_is_allowed_passes(world: World, case: Case) -> None:
-    decode_request(case.kind, case.make(world, 0).SerializeToString())
 
 
 def test_bytes_that_are_no_message_are_left_to_the_parser() -> None:

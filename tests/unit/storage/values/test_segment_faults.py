@@ -6,6 +6,7 @@ import pytest
 
 from chaos.sim.disk import SimDisk
 from coord.storage.values.segments.store import SegmentStore
+from tests.support.effort import seeds
 from tests.support.segment_bugs import PLANTED
 from tests.support.segment_trials import FAULTS, PATH, at_every_operation, settle, values
 
@@ -32,7 +33,7 @@ def test_a_planted_bug_is_caught(bug: str, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(0, 1, 4))
 def test_keys_come_and_go_between_the_steps_of_evacuations_and_wipes(seed: int) -> None:
     rng, disk, every = Random(seed), SimDisk(), values(range(60))
     store, kept = SegmentStore(disk, PATH, segment_bytes=4_000), set[bytes]()
