@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from ruff import find_ruff_bin
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -14,7 +16,7 @@ def formatted(path: Path, text: str) -> str:
     is not valid Python."""
     for step in (["check", "--select", "I,F401", "--fix", "--quiet"], ["format", "--quiet"]):
         done = subprocess.run(
-            [sys.executable, "-m", "ruff", *step, "--stdin-filename", str(path), "-"],
+            [find_ruff_bin(), *step, "--stdin-filename", str(path), "-"],
             input=text,
             capture_output=True,
             text=True,
