@@ -113,21 +113,21 @@ async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
         assert sum(task.lost_leases for task in ended) == 0
 
 
-@pytest.mark.parametrize(("kind", "seconds"), [("grab", 5), ("block", 5)])
 @pytest.mark.slow
 async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
-    kind: str, seconds: int, client: Client, queue: str, run: list[str], tmp_path: Path
+    client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
     async with agent(tmp_path, *run, "--slots", "3", "--lease-ttl-ms", "1500") as process:
         await eventually(lambda: READY in process.log, 60)
         beside = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
         await eventually(lambda: list(tmp_path.glob("started-*")), 60)
-        task = await client.tasks.submit(queue, str(seconds).encode(), type=kind)
-        (ended,) = await client.tasks.wait([task.task_id], timeout_ms=60_000)
+        for kind in ("grab", "block"):
+            task = await client.tasks.submit(queue, b"5", type=kind)
+            (ended,) = await client.tasks.wait([task.task_id], timeout_ms=60_000)
+            assert (ended.state, ended.lost_leases) == (TaskState.COMPLETED, 0), ended
         (tmp_path / "go").touch()
         (other,) = await client.tasks.wait([beside.task_id], timeout_ms=60_000)
-        for one in (ended, other):
-            assert (one.state, one.lost_leases) == (TaskState.COMPLETED, 0), one
+        assert (other.state, other.lost_leases, other.attempt) == (TaskState.COMPLETED, 0, 1), other
 
 
 @pytest.mark.long

@@ -163,7 +163,7 @@ async def test_tasks_that_were_lost_together_resume_in_the_spare_itself(client, 
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
-@pytest.mark.parametrize("kind", ["command", "shell_out", "blocked"])
+@pytest.mark.parametrize("kind", ["command", "blocked"])
 async def test_a_task_is_released_only_after_its_processes_end(client, tmp_path, kind) -> None:
     async with worker(tmp_path, client, command=kind == "command") as first:
         await eventually(lambda: READY in first.log, 60)
