@@ -19,7 +19,7 @@ import pytest
 
 from coord.client import Client
 from coord.localcluster import free_base_port
-from tests.support.coord_command import bare_environment
+from tests.support.coord_command import bare_environment, coord_here
 from tests.support.waiting import eventually
 from tests.support.web import call, refusal
 
@@ -157,17 +157,17 @@ async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_alon
         await eventually(lambda: not [n for n in os.listdir(tmp_path) if "coord-dev" in n])
 
 
-@pytest.mark.slow
-async def test_other_nodes_or_ports_than_the_data_has_are_refused(tmp_path: Path) -> None:
+def test_other_nodes_or_ports_than_the_data_has_are_refused(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     base_port = free_base_port(1)
     data = tmp_path / "data"
     data.mkdir()
     kept = {"cluster_id": "dev-1", "nodes": 2, "base_port": base_port}
     (data / "dev.json").write_text(json.dumps(kept), encoding="utf-8")
     for wrong in (["--nodes", "3"], ["--base-port", str(base_port + 1)]):
-        async with dev(tmp_path, "--data-dir", str(data), *wrong) as running:
-            await running.rest()
-        assert running.process.returncode == 2
-        assert f"contains a cluster of 2 nodes at base port {base_port}" in running.text
-        assert "--data-dir" in running.text
-        assert len(running.lines) == 1
+        done = coord_here(capsys, "dev", "--data-dir", str(data), *wrong)
+        assert done.returncode == 2
+        (line,) = (done.stdout + done.stderr).splitlines()
+        assert f"contains a cluster of 2 nodes at base port {base_port}" in line
+        assert "--data-dir" in line

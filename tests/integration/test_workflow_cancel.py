@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib.util
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -76,8 +77,8 @@ async def test_what_handlers_return_in_the_grace_counts(node: LocalNode, tmp_pat
     async with agent(tmp_path, *run), Client(node.address) as client, app.agent.connect(client):
         handle = await app.flow.start(id="f")
         for one in (await handle.info()).nodes:
-            while (await client.tasks.get(one.task_ids[0])).progress_permille != 500:
-                pass  # a call is a wait
+            while (await client.tasks.get(one.task_ids[0])).progress_permille != 500:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
         assert await handle.cancel("enough", grace_ms=60_000) is WorkflowState.CANCELLING
         ended = await client.workflows.wait("f", wait_ms=30_000)
         assert ended.state is WorkflowState.CANCELLED

@@ -4,6 +4,7 @@ that nobody else gets these."""
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 import os
 import sys
@@ -28,7 +29,7 @@ from coord.client import (
 from coord.client.sync import Client as BlockingClient
 from coord.security.tokens import hash_of
 from tests.support.agent_processes import AgentProcess, agent
-from tests.support.coord_command import bare_environment
+from tests.support.coord_command import bare_environment, coord_here
 from tests.support.ports import free_port
 from tests.support.secured_endpoint import secured_endpoint
 
@@ -220,18 +221,34 @@ async def _coord(folder: Path, *arguments: str, typed: str = "", **env: str) -> 
     return process.returncode, out.decode()
 
 
+@pytest.fixture
+def coord_in_process(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Any:
+    """Like `_coord`, without the cost of a process."""
+
+    async def run(folder: Path, *arguments: str, typed: str = "") -> tuple[int, str]:
+        with monkeypatch.context() as patch:
+            patch.setenv("XDG_CONFIG_HOME", str(folder))
+            patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(typed.encode())))
+            done = await asyncio.to_thread(coord_here, capsys, *arguments)
+        return done.returncode, done.stdout + done.stderr
+
+    return run
+
+
 @pytest.mark.slow
-async def test_a_login_is_kept_for_the_next_commands(admin: Client, tmp_path: Path) -> None:
+async def test_a_login_is_kept_for_the_next_commands(
+    admin: Client, tmp_path: Path, coord_in_process: Any
+) -> None:
     await admin.auth.put_user("ann", ["reader"], password=PASSWORD)
     home, nodes = tmp_path / "home", ("--endpoints", ",".join(admin.endpoints))
     fingerprint = ("--fingerprint", admin._discovery.access.fingerprint)
     login = ("login", "ann", *nodes)
-    code, said = await _coord(home, *login, typed=PASSWORD)
+    code, said = await coord_in_process(home, *login, typed=PASSWORD)
     assert (code, "--fingerprint" in said) == (2, True)
-    code, said = await _coord(home, *login, *fingerprint, typed="wrong horse")
+    code, said = await coord_in_process(home, *login, *fingerprint, typed="wrong horse")
     assert (code, "invalid user name or password" in said) == (1, True)
     assert not home.exists()
-    code, said = await _coord(home, *login, *fingerprint, typed=PASSWORD)
+    code, said = await coord_in_process(home, *login, *fingerprint, typed=PASSWORD)
     assert (code, PASSWORD in said) == (0, False), said
     kept = home / "coord" / "credentials.toml"
     assert kept.stat().st_mode & 0o777 == 0o600
@@ -244,12 +261,12 @@ async def test_a_login_is_kept_for_the_next_commands(admin: Client, tmp_path: Pa
 
 @pytest.mark.slow
 async def test_a_login_does_not_hand_on_the_certificate_of_the_administrator(
-    admin: Client, tmp_path: Path
+    admin: Client, tmp_path: Path, coord_in_process: Any
 ) -> None:
     await admin.auth.put_user("ann", ["reader"], password=PASSWORD)
     files, out = tmp_path / "cluster" / "admin.credentials", tmp_path / "ann.credentials"
     login = ("--credentials", str(files), "login", "ann", "--out", str(out))
-    code, said = await _coord(tmp_path, *login, typed=PASSWORD)
+    code, said = await coord_in_process(tmp_path, *login, typed=PASSWORD)
     assert (code, "PRIVATE KEY" in files.read_text()) == (0, True), said
     assert "PRIVATE KEY" not in out.read_text()
 

@@ -204,20 +204,14 @@ def test_wrong_common_options_are_wrong_usage(cli: Cli, command: Command) -> Non
 
 
 @by_remote_path
-@pytest.mark.parametrize(
-    ("error", "code"),
-    [
+def test_what_the_cluster_says_is_one_line(cli: Cli, command: Command) -> None:
+    for error, code in (
         (errors.NotFoundError("there is no such thing", "TASK_NOT_FOUND"), 1),
         (errors.OutcomeUnknownError("the connection was closed", "OUTCOME_UNKNOWN"), 3),
         (errors.NoLeaderError("no leader is known", "NO_LEADER"), 3),
-    ],
-    ids=lambda value: getattr(value, "reason", ""),
-)
-def test_what_the_cluster_says_is_one_line(
-    cli: Cli, command: Command, error: errors.CoordError, code: int
-) -> None:
-    cli.client.replies = defaultdict(lambda: error)
-    one_line(cli(*command.good()), code)
+    ):
+        cli.client.replies = defaultdict(lambda error=error: error)
+        one_line(cli(*command.good()), code)
 
 
 @by_remote_path

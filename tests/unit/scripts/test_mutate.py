@@ -24,10 +24,9 @@ def test_a_mutant_fits_the_source(one: Mutant) -> None:
     ast.parse(mutated)
 
 
-@pytest.mark.parametrize("one", MUTANTS, ids=lambda one: one.name)
-def test_its_tests_exist(one: Mutant) -> None:
-    assert one.tests
-    for test in one.tests:
+def test_the_tests_of_every_mutant_exist() -> None:
+    assert [one.name for one in MUTANTS if not one.tests] == []
+    for test in sorted({test for one in MUTANTS for test in one.tests}):
         file, _, name = test.partition("::")
         functions = re.findall(r"def (test_\w+)", (ROOT / file).read_text(encoding="utf-8"))
         assert not name or name.partition("[")[0] in functions, test
