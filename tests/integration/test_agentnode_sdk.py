@@ -40,6 +40,7 @@ APP = '''
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import os
 import signal
 import threading
@@ -77,7 +78,7 @@ def compute(ctx: TaskContext, seconds: float) -> list[int]:
     ctx.emit(os.getpid())
     end = time.monotonic() + seconds
     while time.monotonic() < end:
-        sum(range(5_000_000))
+        ctypes.PyDLL(None).usleep(100_000)  # holds the interpreter lock, and uses no CPU
     return [os.getpid(), ctx.once("effect", lambda: ctx.attempt)]
 
 
