@@ -96,12 +96,13 @@ async def leader_and_follower() -> AsyncIterator[tuple[LocalNode, LocalNode]]:
 
 
 @pytest.mark.slow
-async def test_a_node_that_forwards_has_room_first() -> None:
+@pytest.mark.parametrize("count", [12, pytest.param(30, marks=pytest.mark.long)])
+async def test_a_node_that_forwards_has_room_first(count: int) -> None:
     most = answer_room.MAX_OWNER_BYTES + LIMITS.max_answer_bytes
     async with leader_and_follower() as (leader, follower), channel_to(follower.address) as channel:
         await fill(leader.stubs)
         stream: Any = channel.stream_stream(call_stream.PATH)()
-        await stream.write(calls(RANGE, ALL, 30))
+        await stream.write(calls(RANGE, ALL, count))
         await eventually(lambda: follower.server.answers.waiting > 0)
         held = []
         for _ in range(50):
@@ -109,7 +110,7 @@ async def test_a_node_that_forwards_has_room_first() -> None:
             assert leader.server.answers.bytes_held <= most
             await asyncio.sleep(0.01)
         assert max(held) <= most
-        assert len(await read_answers(stream, 30)) == 30
+        assert len(await read_answers(stream, count)) == count
         await eventually(lambda: follower.server.answers.bytes_held == 0)
         await eventually(lambda: leader.server.answers.bytes_held == 0)
 

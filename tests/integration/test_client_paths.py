@@ -100,23 +100,30 @@ async def prepare(cluster: Cluster) -> Cluster:
         return Cluster(cluster.nodes, task_id, await client.open_session())
 
 
-@pytest.mark.parametrize("blocking", [False, True], ids=["async", "sync"])
+@pytest.mark.parametrize(
+    ("kind", "role", "transport"),
+    [
+        ("async", "leader", "unary"),
+        ("sync", "follower", "streams"),
+        pytest.param("async", "leader", "streams", marks=pytest.mark.long),
+        pytest.param("async", "follower", "unary", marks=pytest.mark.long),
+        pytest.param("sync", "leader", "unary", marks=pytest.mark.long),
+    ],
+)
 @pytest.mark.slow
 async def test_every_method_through_every_path(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocking: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, role: str, transport: str
 ) -> None:
     async with three_nodes(tmp_path) as bare:
         cluster = await prepare(bare)
-        # The blocking client wraps the async one, so the two share the four paths between them.
-        for node, streams in ((cluster.leader, not blocking), (cluster.follower, blocking)):
-            address = node.config.listen
-            # Otherwise a client finds the leader by itself.
-            monkeypatch.setattr(Discovery, "pick", lambda self, at=address: self.connection(at))
-            monkeypatch.setattr(channel, "MAX_CALL_BYTES", 256 * 1024 if streams else -1)
-            async with face_of(node, blocking=blocking) as face:
-                face.uses_timedeltas = streams
-                await call_everything(face, cluster)
-                await read_stale(face, cluster)
+        node, streams = getattr(cluster, role), transport == "streams"
+        # Otherwise a client finds the leader by itself.
+        monkeypatch.setattr(Discovery, "pick", lambda self: self.connection(node.config.listen))
+        monkeypatch.setattr(channel, "MAX_CALL_BYTES", 256 * 1024 if streams else -1)
+        async with face_of(node, blocking=kind == "sync") as face:
+            face.uses_timedeltas = streams
+            await call_everything(face, cluster)
+            await read_stale(face, cluster)
 
 
 async def call_everything(face: Face, cluster: Cluster) -> None:

@@ -115,7 +115,10 @@ async def test_forks_keep_the_dialect_and_signals_have_none() -> None:
         assert [one.task_id for one in await go.claim(max_tasks=9)] == forks[2:]
 
 
-@pytest.mark.parametrize("count", [40, pytest.param(1_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "count",
+    [pytest.param(120, marks=pytest.mark.slow), pytest.param(1_000, marks=pytest.mark.long)],
+)
 async def test_a_migration_finishes_every_run_in_its_own_language(count: int) -> None:
     async with cluster_and_channel() as (cluster, channel):
         tasks, paid = cluster.client.tasks, []

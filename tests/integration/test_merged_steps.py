@@ -18,18 +18,27 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
+ALL_FAULTS = [(fault, role) for fault in ("pause", "kill") for role in ("follower", "leader")]
 
-async def test_no_step_is_lost_or_repeated_when_nodes_die_or_hang(tmp_path, monkeypatch):
+
+@pytest.mark.parametrize(
+    ("clients", "faults"),
+    [
+        pytest.param(6, [("pause", "leader"), ("kill", "follower")], id="sample"),
+        pytest.param(12, ALL_FAULTS, id="all", marks=pytest.mark.long),
+    ],
+)
+async def test_no_step_is_lost_or_repeated_when_nodes_die_or_hang(
+    tmp_path, monkeypatch, clients, faults
+):
     avoid_the_leader(monkeypatch)
     with running_cluster(tmp_path) as cluster:
-        async with stepping(endpoints(cluster), 12) as steppers:
-            for fault, repair in ((cluster.pause, cluster.resume), (cluster.kill, cluster.start)):
-                for hits_leader in (False, True):
-                    leader, followers = await asyncio.to_thread(leader_and_followers, cluster)
-                    victim = leader if hits_leader else followers[0]
-                    await asyncio.to_thread(fault, victim)
-                    await progress(steppers)
-                    await asyncio.to_thread(repair, victim)
+        actions = {"pause": (cluster.pause, cluster.resume), "kill": (cluster.kill, cluster.start)}
+        async with stepping(endpoints(cluster), clients) as steppers:
+            for fault, role in faults:
+                leader, followers = await asyncio.to_thread(leader_and_followers, cluster)
+                for action in actions[fault]:
+                    await asyncio.to_thread(action, leader if role == "leader" else followers[0])
                     await progress(steppers)
 
 

@@ -57,7 +57,8 @@ async def still_serves(node: LoneNode) -> None:
 
 
 @pytest.mark.slow
-async def test_garbage_to_every_method(node: LoneNode) -> None:
+@pytest.mark.parametrize("count", [6, pytest.param(25, marks=pytest.mark.long)])
+async def test_garbage_to_every_method(node: LoneNode, count: int) -> None:
     """Some of these calls wait, so all have a short deadline."""
     rng = random.Random(1)
     async with grpc.aio.insecure_channel(node.address) as channel:
@@ -65,7 +66,7 @@ async def test_garbage_to_every_method(node: LoneNode) -> None:
             method = channel.unary_unary(path)
             calls = [
                 method(garbage(rng, kind), timeout=1.0, metadata=any_metadata(rng))
-                for _ in range(25)
+                for _ in range(count)
             ]
             codes = await asyncio.gather(*map(code_of, calls))
             assert grpc.StatusCode.INTERNAL not in codes, path
@@ -102,7 +103,8 @@ async def test_garbage_on_streams(node: LoneNode, path: str) -> None:
     await still_serves(node)
 
 
-async def test_garbage_in_calls_on_a_stream(node: LoneNode) -> None:
+@pytest.mark.parametrize("count", [4, pytest.param(15, marks=pytest.mark.long)])
+async def test_garbage_in_calls_on_a_stream(node: LoneNode, count: int) -> None:
     rng, numbers = random.Random(3), itertools.count(1)
 
     def batch(path: str, kind: type[Message]) -> bytes:
@@ -114,7 +116,7 @@ async def test_garbage_in_calls_on_a_stream(node: LoneNode) -> None:
                 timeout_ms=500,
                 metadata=dict(any_metadata(rng)),
             )
-            for _ in range(15)
+            for _ in range(count)
         ]
         return stream_pb2.CallBatch(calls=calls).SerializeToString()
 

@@ -4,6 +4,7 @@ that a shutdown has caused is recorded. The handlers keep a ledger in files."""
 import asyncio
 import json
 import os
+import runpy
 import signal
 import subprocess
 import sys
@@ -210,12 +211,14 @@ def words(results):
     ("host", "number"),
     [("run", signal.SIGINT), ("serve", signal.SIGTERM), ("script", signal.SIGINT)],
 )
-async def test_a_signal_to_the_group_records_no_half_outcome(site, host, number):
+async def test_a_signal_to_the_group_records_no_half_outcome(site, host, number, monkeypatch):
     async with site.worker(host) as first:
         ids = await site.start(IN_THE_GROUP)
         os.killpg(first.pid, number)
         await asyncio.wait_for(first.wait(), 30)
-    async with site.worker("run"):
+    monkeypatch.chdir(site.folder)
+    agent = runpy.run_path("app.py", run_name="app")["agent"]
+    async with agent.connect(site.client.endpoints[0]), agent.serve():
         assert words(await site.results(ids)) == ["first second"] * 6 + ["unknown"]
     assert len(site.ledger()) == 2 * 6 + 1, "the effect was not repeated"
 
@@ -296,9 +299,18 @@ async def test_a_signal_that_reaches_no_subprocess_drains(site, send, types):
     assert len(site.ledger()) == len(types)
 
 
-@pytest.mark.parametrize("host", ["run", "serve", "script"])
-async def test_a_forked_child_ends_without_its_worker(site, host):
+@pytest.mark.parametrize(
+    ("host", "names"),
+    [
+        ("run", ["forks", "async_forks", "forks_apart"]),
+        ("serve", ["forks", "async_forks"]),
+        ("script", ["forks", "async_forks"]),
+        pytest.param("serve", ["forks_apart"], marks=pytest.mark.long),
+        pytest.param("script", ["forks_apart"], marks=pytest.mark.long),
+    ],
+)
+async def test_a_forked_child_ends_without_its_worker(site, host, names):
     async with site.worker(host) as worker:
-        for name in ("forks", "async_forks", "forks_apart"):
+        for name in names:
             assert await site.results(await site.submit([name])) == [[-signal.SIGTERM] * 5]
         assert worker.returncode is None

@@ -139,11 +139,12 @@ async def test_connections_that_never_finish(target: Target, count: int) -> None
 @pytest.mark.parametrize(
     ("path", "options", "count", "reasons", "megabytes"),
     [
-        (PUT, {}, 40, {"UNAUTHENTICATED"}, 40),
+        (PUT, {}, 12, {"UNAUTHENTICATED"}, 40),
         (PUT, GZIP, 12, {"UNAUTHENTICATED"}, 40),
         (PUT, UNKNOWN_TOKEN, 40, {"UNAUTHENTICATED", "BUSY"}, 40),
         (LOGIN, GZIP, 12, {"MESSAGE_TOO_LARGE"}, 40),
         (CHECK, GZIP, 12, {"MESSAGE_TOO_LARGE"}, 40),
+        pytest.param(PUT, {}, 40, {"UNAUTHENTICATED"}, 40, marks=pytest.mark.long),
         pytest.param(LOGIN, {}, 100, {"MESSAGE_TOO_LARGE", "BUSY"}, 300, marks=pytest.mark.long),
         pytest.param(CHECK, {}, 100, {"INVALID_ARGUMENT", "BUSY"}, 300, marks=pytest.mark.long),
     ],

@@ -16,9 +16,9 @@ from tests.support.garbage import UNARY_METHODS, code_of, garbage
 from tests.support.secured import ADMIN, Person, secured_node
 
 # Counts rather than a duration, so that every machine tries the same inputs.
-SHORT_RUNS = dict.fromkeys(TARGETS, 5_000) | {
-    **dict.fromkeys(("frames", "handshakes", "requests", "entries", "journal", "tokens"), 20_000),
-    **dict.fromkeys(("snapshots", "workflows", "backups", "cron"), 500),
+SHORT_RUNS = dict.fromkeys(TARGETS, 1_000) | {
+    **dict.fromkeys(("frames", "handshakes", "requests", "entries", "journal", "tokens"), 4_000),
+    **dict.fromkeys(("snapshots", "workflows", "backups", "cron"), 150),
 }
 LONG_S = 3_600.0
 NOTHING = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN}
@@ -61,7 +61,8 @@ def test_readers_refuse_it_for_an_hour(name: str) -> None:
 
 
 @pytest.mark.slow
-async def test_no_metadata_opens_a_secured_node() -> None:
+@pytest.mark.parametrize("count", [1, pytest.param(4, marks=pytest.mark.long)])
+async def test_no_metadata_opens_a_secured_node(count: int) -> None:
     """Strangers, and a user without roles, send any metadata with any request."""
     rng = random.Random(1)
     async with secured_node() as node:
@@ -75,7 +76,7 @@ async def test_no_metadata_opens_a_secured_node() -> None:
         for path, kind in UNARY_METHODS.items():
             if path.startswith("/coord.v1.Sessions/") or "Token" in path:
                 continue  # a user without roles may have some
-            cases = [(garbage(rng, kind), any_metadata(rng)) for _ in range(4)]
+            cases = [(garbage(rng, kind), any_metadata(rng)) for _ in range(count)]
             people = (nobody, node.stranger)
             codes = await asyncio.gather(
                 *(send(person, path, *case) for person in people for case in cases)
