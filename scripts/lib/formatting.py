@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ruff import find_ruff_bin
+from ruff import find_ruff_bin  # type: ignore[import-untyped]
 
 ROOT = Path(__file__).resolve().parents[2]
 
