@@ -141,6 +141,21 @@ async def test_which_requests_are_repeated(cluster, script, tries, strict, reque
     assert len(provider.requests) == requests
 
 
+async def test_ten_tries_outlast_four_minutes_of_other_server_errors(cluster):
+    ways, began = Provider(*[500, 502, 504] * 3, "ok").ways(), cluster.now
+
+    async def work(ctx: Context):
+        async with ctx.lock("repository"):
+            with ctx.retrying(Retry(10)):
+                return await ways.ask(ctx, "openai", "Hi")
+
+    handle = await start(cluster, work)
+    assert await state_after(cluster, handle, 200) == "SUSPENDED"
+    assert (await cluster.client.locks.get("repository")).task_id == handle.task_id
+    assert await handle.result() == TEXT
+    assert (cluster.now - began).total_seconds() >= 240
+
+
 @pytest.mark.parametrize("way", ["gemini", "pydantic_openai"])
 @pytest.mark.parametrize(
     ("message", "is_spent"),
