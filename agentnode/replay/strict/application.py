@@ -20,7 +20,7 @@ _LEAVES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _found_outside: Final[deque[object]] = deque(maxlen=64)
 
 
-@lru_cache(4_096)
+@lru_cache(65_536)  # each run asks about every module, and one AI framework has thousands
 def is_library(module: str, application: str) -> bool:
     """Return whether a module is part of a library. The package of the handler never is, although
     it may be installed like one."""
