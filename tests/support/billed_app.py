@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx2
 
@@ -29,6 +30,8 @@ def _ways(read_timeout_s: float) -> Ways:
 
 agent = Agent(queue="billed")
 patient, impatient, signals = _ways(300), _ways(0.3), httpx2.AsyncClient(timeout=300)
+# The default executor has six threads on two cores, which held blocking requests could all take.
+THREADS = ThreadPoolExecutor(32)
 OPTIONS = {"limits": {"tokens": 2_000}, "labels": {"tenant": key("tenant")}}
 
 
@@ -64,4 +67,5 @@ async def ask_and_mark(ctx: Context, tenant: str, way: str, prompt: str, call: i
         await ctx.step(seen)
         await signals.get(f"{URL}/mark/{call}")
 
+    asyncio.get_running_loop().set_default_executor(THREADS)
     await asyncio.gather(patient.ask(ctx, way, prompt), mark())

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import os
 import signal
+import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -24,22 +24,27 @@ from coord.client import Budget, Client
 from coord.localcluster import LocalCluster
 from tests.support.agent_processes import AgentProcess, agent
 from tests.support.billing_provider import BillingProvider, prompt
-from tests.support.faults import running_cluster
+from tests.support.faults import STEADY, running_cluster
 from tests.support.model_ways import ADAPTERS, ASYNC, STREAMED, WAYS
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(3_000)]
+pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(3_000)]
 
 TENANTS = ("acme", "bolt", "cask", "dune", "echo")
 SLOTS = 12
 PATIENCE_S = 600
+PATIENCE_MS = PATIENCE_S * 1_000
+# The first calls of the clients block a worker's event loop for seconds of CPU time. A lease that
+# expired meanwhile would be charged its estimate, which is on no bill. Stops and kills do not wait
+# for the lease: the work stream reports a stop, and the lease keeper a kill.
+WORKER = f"--slots={SLOTS}", f"--lease-ttl-ms={PATIENCE_MS}", f"--connect-timeout-ms={PATIENCE_MS}"
 SCRIPTS = ("ok", "503,ok", "ok", "429,429,ok", "ok", "drop,ok", "400")
 STOPPABLE = (*ADAPTERS, *STREAMED, *ASYNC)
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with running_cluster(tmp_path / "nodes") as nodes:
+    with running_cluster(tmp_path / "nodes", **STEADY) as nodes:
         yield nodes
 
 
@@ -82,11 +87,13 @@ class Traffic:
         kinds += [self.timed_out, self.hedged, self.stopped]
         await asyncio.gather(*(kind() for _ in range(rounds) for kind in kinds))
 
-    async def kill(self, worker: AgentProcess) -> None:
-        """Kill one of two workers while every slot of both has a request in flight."""
+    async def kill(self, worker: AgentProcess, survivors: int) -> None:
+        """Kill a worker while every slot of every worker has a request in flight. The survivors
+        finish the calls. Without any, the calls are cancelled."""
         provider = self._provider
         held = [
-            await self._submit(self._app.ask_and_mark, WAYS, "hang,ok") for _ in range(2 * SLOTS)
+            await self._submit(self._app.ask_and_mark, WAYS[::-1], "hang,ok")
+            for _ in range((1 + survivors) * SLOTS)
         ]
         calls = {call for call, _ in held}
         await eventually(lambda: calls <= provider.marked, PATIENCE_S)
@@ -98,7 +105,7 @@ class Traffic:
             PATIENCE_S,
         )
         provider.released |= calls
-        await asyncio.gather(*(handle.result() for _, handle in held))
+        await asyncio.gather(*(one.result() if survivors else one.cancel() for _, one in held))
 
 
 def billed_by(provider: BillingProvider, tenant: str) -> dict[str, int]:
@@ -133,13 +140,31 @@ async def recorded_for(client: Client, tenant: str) -> dict[str, int]:
     }
 
 
+async def compare(client: Client, provider: BillingProvider) -> None:
+    """Wait until the records match the bill. A stopped task's worker reports in the background, and
+    the history follows the log."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        wanted = {one: billed_by(provider, one) for one in TENANTS}
+        found = {one: await recorded_for(client, one) for one in TENANTS}
+        if found == wanted or time.monotonic() > deadline:
+            break
+        await asyncio.sleep(0.2)
+    assert found == wanted
+
+
 @pytest.mark.parametrize(
-    ("rounds", "kills"),
-    [(5, 1), pytest.param(65, 3, marks=pytest.mark.long)],
+    ("rounds", "kills", "survivors"),
+    [(5, 1, 0), (65, 3, 1)],
     ids=["short", "full"],
 )
 async def test_each_tenants_spending_matches_the_bill(
-    cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rounds: int, kills: int
+    cluster: LocalCluster,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    rounds: int,
+    kills: int,
+    survivors: int,
 ) -> None:
     """The full size makes 2,022 calls."""
     provider = BillingProvider()
@@ -151,29 +176,24 @@ async def test_each_tenants_spending_matches_the_bill(
         from tests.support import billed_app
 
         async def start_worker() -> AgentProcess:
-            arguments = "run", "tests.support.billed_app:agent", "--slots", str(SLOTS)
+            arguments = "run", "tests.support.billed_app:agent", *WORKER
             return await stack.enter_async_context(agent(tmp_path, *arguments))
 
         async def fail_over(after_requests: int) -> None:
             await eventually(lambda: len(provider.requests) >= after_requests, PATIENCE_S)
-            cluster.kill(await asyncio.to_thread(cluster.wait_for_leader))
+            cluster.kill(await asyncio.to_thread(cluster.wait_for_leader, PATIENCE_MS))
 
-        client = await stack.enter_async_context(Client(cluster.endpoints))
+        client = Client(cluster.endpoints, timeout_ms=PATIENCE_MS, session_ttl_ms=PATIENCE_MS)
+        await stack.enter_async_context(client)
         await stack.enter_async_context(billed_app.agent.connect(client))
         await client.limits.set("tokens", budget=Budget(10**9), by="tenant")
-        traffic, workers = Traffic(billed_app, provider), [await start_worker()]
+        traffic = Traffic(billed_app, provider)
+        workers = [await start_worker() for _ in range(survivors)]
         for number in range(kills):
             workers.append(await start_worker())
             failover = [fail_over(rounds * 4)] if number == 0 else []
             await asyncio.gather(traffic.mixed(rounds), *failover)
-            await traffic.kill(workers.pop(0))
-
-        # A stopped task's worker reports by itself, and the history follows the log.
-        for attempt in itertools.count():
-            wanted = {one: billed_by(provider, one) for one in TENANTS}
-            found = {one: await recorded_for(client, one) for one in TENANTS}
-            if found == wanted or attempt == 300:
-                break
-            await asyncio.sleep(0.1)
-        assert found == wanted
-        assert all(all(one.values()) for one in wanted.values())
+            await compare(client, provider)  # or the kill could lose the report of a stopped task
+            await traffic.kill(workers.pop(0), survivors)
+        await compare(client, provider)
+        assert all(all(billed_by(provider, one).values()) for one in TENANTS)
