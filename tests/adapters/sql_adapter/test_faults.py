@@ -100,28 +100,16 @@ async def test_a_thousand_runs_take_distinct_numbers(cluster, database):
 
 # ---- processes
 
-_LONG = pytest.mark.long
 
-
+@pytest.mark.long
 @pytest.mark.integration
-@pytest.mark.parametrize(
-    ("kind", "form"),
-    [
-        ("postgresql", "thread"),
-        pytest.param("postgresql", "async", marks=_LONG),
-        pytest.param("postgresql", "plain", marks=_LONG),
-        pytest.param("lite", "thread", marks=_LONG),
-        pytest.param("lite", "async", marks=_LONG),
-        pytest.param("lite", "plain", marks=_LONG),
-    ],
-)
+@pytest.mark.parametrize("form", ["thread", "async", "plain"])
+@pytest.mark.parametrize("kind", ["postgresql", "lite"])
 def test_workers_are_killed_and_frozen(request, tmp_path, monkeypatch, kind, form):
     """See `tests.support.sql_worker` for the points."""
     database = request.getfixturevalue(kind)
-    faults = [("SIGKILL", "after commit"), ("SIGSTOP", "before commit")]
-    if request.node.get_closest_marker("long"):
-        points = "before write", "after write", "before commit", "after commit"
-        faults = [(name, point) for name in ("SIGKILL", "SIGSTOP") for point in points]
+    points = "before write", "after write", "before commit", "after commit"
+    faults = [(name, point) for name in ("SIGKILL", "SIGSTOP") for point in points]
     for name, value in {"SQL_URL": database.url, "SQL_FOLDER": str(tmp_path)}.items():
         monkeypatch.setenv(name, value)
     with playground("tests.support.sql_worker", agents=2, nodes=1, python_path=ROOT) as place:

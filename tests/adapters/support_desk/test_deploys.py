@@ -99,12 +99,13 @@ async def client(monkeypatch, links):
             await serving
 
 
+@pytest.mark.long
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize(
     ("deploys", "waiting"),
     [
         ([[3, 0]], 3),
-        pytest.param([[1 + n % 4] for n in range(19)] + [[0]], 200, marks=pytest.mark.long),
+        ([[1 + n % 4] for n in range(19)] + [[0]], 200),
     ],
     ids=["1 deploy", "20 deploys"],
 )
