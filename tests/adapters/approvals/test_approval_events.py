@@ -56,7 +56,13 @@ async def test_an_interrupt_is_an_approval(cluster, end):
     assert (await story(cluster))[1] == f"approval.decided {event.name} {outcome}"
 
 
-@pytest.mark.parametrize("kind", help_desk.KINDS)
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(one, marks=pytest.mark.long) if one in help_desk.STATEFUL else one
+        for one in help_desk.KINDS
+    ],
+)
 async def test_a_chat_publishes_its_approvals_but_not_its_browser_tools(cluster, kind):
     desk = help_desk.Desk(cluster, kind)
     await desk.answer(await desk.say("where"), '"here"')

@@ -43,6 +43,11 @@ each_stateful = pytest.mark.parametrize("kind", STATEFUL)
 long = partial(pytest.param, marks=pytest.mark.long)
 
 
+def kinds(*short):
+    """Test these kinds in every run, and the others with --long."""
+    return pytest.mark.parametrize("kind", [one if one in short else long(one) for one in KINDS])
+
+
 async def continues_without_the_secret(desk):
     assert (await desk.say("hi")).status == "completed"
     assert SECRET not in json.dumps(desk.prompts[-1])
@@ -52,7 +57,7 @@ async def continues_without_the_secret(desk):
 # ---- only accepted text stays
 
 
-@each_kind
+@kinds("pydantic_ai", *STATEFUL)
 @pytest.mark.parametrize("catches", [long(True), False])
 async def test_rejected_text_is_retracted(cluster, kind, catches):
     desk = Desk(cluster, kind, guarded=True, catches=catches, show_reasoning=True)
@@ -69,7 +74,7 @@ async def test_a_thread_loses_rejected_text_although_the_handler_gets_no_history
     assert desk.told == ["code", "hi"]
 
 
-@each_kind
+@kinds("plain", "pydantic_ai", "openai_agents", "langgraph")
 async def test_a_stop_before_the_verdict_retracts_the_text(cluster, kind):
     desk = Desk(cluster, kind, guarded=True)
     turn = await desk.send("code")
@@ -210,7 +215,7 @@ async def test_a_node_replaces_or_removes_a_message(cluster, kind, how, asks):
 # ---- a turn that ends between a call and its result
 
 
-@each_kind
+@kinds("plain", *STATEFUL)
 @pytest.mark.parametrize("question", ["order", long("buy"), long("where")])
 async def test_the_conversation_continues_after_an_unfinished_call(cluster, kind, question):
     desk = Desk(cluster, kind)
@@ -224,7 +229,7 @@ async def test_the_conversation_continues_after_an_unfinished_call(cluster, kind
 # ---- reasoning
 
 
-@each_kind
+@kinds("plain", "pydantic_ai", "openai_agents", "langgraph")
 @pytest.mark.parametrize("is_shown", [long(False), True])
 async def test_reasoning_is_private_or_a_part_of_its_own(cluster, kind, is_shown):
     desk = Desk(cluster, kind, **({"show_reasoning": True} if is_shown else {}))
@@ -250,7 +255,7 @@ async def test_only_a_stopped_call_that_had_begun_may_have_taken_effect(cluster)
 # ---- browser tools
 
 
-@each_kind
+@kinds("plain", "pydantic_ai", "openai_agents", "langgraph_thread")
 async def test_a_browser_tool_suspends_the_turn_until_its_result(cluster, kind):
     desk, place = Desk(cluster, kind), {"type": "image", "image_url": f"x{'y' * 5_000}"}
     turn = await desk.say("where")
@@ -289,7 +294,7 @@ async def test_a_page_sees_a_browser_call_only_when_its_result_is_awaited(cluste
 # ---- attachments and summaries
 
 
-@each_kind
+@kinds("plain", *STATEFUL)
 async def test_a_file_that_the_provider_refuses_fails_only_its_own_turn(cluster, kind):
     desk = Desk(cluster, kind)
     turns = [await desk.say("a", PNG), await desk.say("b", CUT_PDF), await desk.say("c")]
@@ -297,7 +302,7 @@ async def test_a_file_that_the_provider_refuses_fails_only_its_own_turn(cluster,
     assert desk.attached == [PNG.data]
 
 
-@each_kind
+@kinds("pydantic_ai", *STATEFUL)
 async def test_attachments_reach_the_model_and_are_stored_only_once(cluster, kind):
     desk = Desk(cluster, kind)
     turn = await desk.say("buy", PNG, PDF)
@@ -332,7 +337,7 @@ async def test_a_summary_reaches_the_model(cluster, kind):
 # ---- regenerate, edit and retry
 
 
-@each_kind
+@kinds("plain", *STATEFUL)
 async def test_replaced_turns_leave_later_prompts(cluster, kind):
     desk = Desk(cluster, kind)
     for name in "123":

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import tracemalloc
+from itertools import product
 from typing import Annotated
 
 import pytest
@@ -38,8 +39,17 @@ async def test_a_stranger_is_refused_before_the_rest_arrives(site, path, field):
     assert (await site.call("POST", path, head, is_complete=False)).status == 403
 
 
-@pytest.mark.parametrize("name", ["ada", "bob"])
-@pytest.mark.parametrize("item", [b"{}", b"[]", b"0", b'"\\""', b"[" * 99 + b"]" * 99])
+NESTED = b"[" * 99 + b"]" * 99
+
+
+@pytest.mark.parametrize(
+    ("name", "item"),
+    [
+        *product(["ada", "bob"], [b"{}", b"[]", b"0", b'"\\""']),
+        pytest.param("ada", NESTED, id="ada-nested"),
+        pytest.param("bob", NESTED, id="bob-nested", marks=pytest.mark.long),
+    ],
+)
 async def test_junk_takes_little_memory(site, name, item):
     junk = b",".join([item] * (100_000 // (len(item) + 1)))
     body = b'{"messages":[%s],"id":"%s"}' % (junk, name.encode())

@@ -238,16 +238,18 @@ async def test_a_retry_by_an_operator_withdraws_the_check(cluster, desk):
 ACTIONS = ["effect", "keyed step", "approval", "publish", "submit", "workflow"]
 
 
+@pytest.mark.parametrize("is_full", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     "how", [*ACTIONS, "child effect", "grandchild", "plain child", "commit", "restart"]
 )
-async def test_a_turn_that_has_acted_is_not_replaced(cluster, desk, how):
+async def test_a_turn_that_has_acted_is_not_replaced(cluster, desk, how, is_full):
+    ages = (0, 60) if is_full or how in ("effect", "submit", "grandchild") else (0,)
     await desk.send("first", "m0")
     await desk.send(how)
     if how == "approval":
         await desk.site.decide(True)
     before = await desk.site.messages()
-    for days in (0, 60):
+    for days in ages:
         await cluster.advance(days=days)
         for call in [await desk.again(how), await desk.again("edited", "m0")]:
             assert (call.status, "cannot be replaced" in call.text) == (409, True)

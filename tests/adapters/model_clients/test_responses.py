@@ -151,7 +151,14 @@ async def observe(returns, request):
     return paid, seen[0]
 
 
-@pytest.mark.parametrize("case", CASES)
+# The schema of a response is costly, and a case with a new item has the known items too.
+KNOWN_ITEMS = "response", "response, parsed"
+
+
+@pytest.mark.parametrize(
+    "case",
+    [pytest.param(one, marks=pytest.mark.long) if one in KNOWN_ITEMS else one for one in CASES],
+)
 async def test_every_run_sees_what_the_client_returned(case):
     paid, seen = await observe(*CASES[case])
     assert seen == paid

@@ -116,7 +116,8 @@ APPROVED = DeferredToolResults(approvals={"call-1": True})
 
 
 @pytest.mark.slow
-async def test_an_agent_that_crashes_at_every_point_refunds_once() -> None:
+@pytest.mark.parametrize("sample", [4, pytest.param(None, marks=pytest.mark.long)])
+async def test_an_agent_that_crashes_at_every_point_refunds_once(sample: int | None) -> None:
     async def scenario(cluster: LocalCluster) -> None:
         desk = Desk()
         handle = await submit(cluster, output_of(desk.agent))
@@ -127,7 +128,7 @@ async def test_an_agent_that_crashes_at_every_point_refunds_once() -> None:
         assert await handle.result() == "refunded"
         assert desk.refunds == [7]
 
-    assert await crash_everywhere(scenario) >= 14
+    assert await crash_everywhere(scenario, sample=sample) >= (sample or 14)
 
 
 @pytest.mark.parametrize(

@@ -192,9 +192,13 @@ async def test_a_run_does_not_keep_the_objects_of_its_calls(cluster, lite):
             repository = Repository(engine)
             references.append(weakref.ref(repository))
             await transaction(ctx, engine, save, repository, key=f"save-{number}")
-        gc.collect()
+        gc.collect(0)
         return references[0]() is None
 
     deploys = Deploys(cluster)
-    await deploys.deploy(handle, lite.engine)
-    assert await deploys.result()
+    gc.disable()  # keeps the run's objects young, since a full collection takes seconds here
+    try:
+        await deploys.deploy(handle, lite.engine)
+        assert await deploys.result()
+    finally:
+        gc.enable()

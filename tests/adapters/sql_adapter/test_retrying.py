@@ -53,14 +53,15 @@ async def test_a_refused_connection_and_an_error_are_retried(cluster, lite, stri
 
 
 @pytest.mark.parametrize("strict", [False, True])
-async def test_all_tries_commit_once_wherever_the_worker_crashes(lite, strict):
+@pytest.mark.parametrize("sample", [5, pytest.param(None, marks=pytest.mark.long)])
+async def test_all_tries_commit_once_wherever_the_worker_crashes(lite, strict, sample):
     async def scenario(cluster):
         lite.reset()
         OUTAGES[:] = ["function"]
         number = await (await patient(cluster, lite, strict=strict).submit()).result()
         assert lite.rows() == {number: "tea"}
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 @pytest.mark.parametrize("strict", [False, True])

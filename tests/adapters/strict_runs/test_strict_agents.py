@@ -142,7 +142,7 @@ async def parked(cluster, handle):
 
 
 @both
-@pytest.mark.parametrize("sample", [4, pytest.param(None, marks=pytest.mark.long)])
+@pytest.mark.parametrize("sample", [2, pytest.param(None, marks=pytest.mark.long)])
 async def test_unchanged_code_survives_any_crash(run, sample):
     async def scenario(cluster):
         SIGNALS.clear()
@@ -157,8 +157,17 @@ async def test_unchanged_code_survives_any_crash(run, sample):
 
 
 @both
-@pytest.mark.parametrize("failing", ["model", "look", "pay"])
-@pytest.mark.parametrize("by", ["task", "ctx.retrying"])
+@pytest.mark.parametrize(
+    ("failing", "by"),
+    [
+        ("model", "task"),
+        ("look", "ctx.retrying"),
+        ("pay", "task"),
+        pytest.param("model", "ctx.retrying", marks=pytest.mark.long),
+        pytest.param("look", "task", marks=pytest.mark.long),
+        pytest.param("pay", "ctx.retrying", marks=pytest.mark.long),
+    ],
+)
 async def test_a_failed_call_is_repeated(cluster, run, failing, by):
     async def handler():
         with current_context().retrying(Retry(1 if by == "task" else 3)):

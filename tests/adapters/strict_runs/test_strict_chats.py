@@ -32,7 +32,8 @@ async def read(turn) -> str:
     return turn.text
 
 
-async def test_a_turn_survives_any_crash():
+@pytest.mark.parametrize("sample", [3, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_turn_survives_any_crash(sample):
     async def reply(ctx, turn):
         item = await call_tool(ctx, echo, text=await ctx.step(read, turn))
         return await ctx.approve("buy", item)
@@ -43,7 +44,7 @@ async def test_a_turn_survives_any_crash():
         called, *_, answer = (await site.decide(True)).shown
         assert (called, answer) == (("echo", {"text": "tea"}, "tea"), "tea")
 
-    await crash_everywhere(scenario, sample=8)
+    await crash_everywhere(scenario, sample=sample)
 
 
 async def test_a_turn_is_data(cluster):

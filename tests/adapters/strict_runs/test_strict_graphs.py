@@ -59,7 +59,8 @@ async def draw() -> str:
     return RAN[-1]
 
 
-async def test_each_round_of_a_loop_makes_its_own_calls_through_any_crash():
+@pytest.mark.parametrize("sample", [5, pytest.param(None, marks=pytest.mark.long)])
+async def test_each_round_of_a_loop_makes_its_own_calls_through_any_crash(sample):
     async def node(state):
         return {"log": [await current_context().step(draw)]}
 
@@ -72,7 +73,7 @@ async def test_each_round_of_a_loop_makes_its_own_calls_through_any_crash():
         assert first != second
         assert set(RAN) == {first, second}
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 @pytest.mark.parametrize("suspends", [False, True])

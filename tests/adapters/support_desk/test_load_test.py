@@ -115,14 +115,32 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("bug", BUGS)
+# These bugs do not mask each other, so one run must report them all.
+INDEPENDENT = ["doubled refund", "row in an ordinary step", "no mail", "history lost"]
+
+
+@pytest.mark.parametrize(
+    "bugs",
+    [
+        INDEPENDENT,
+        *(
+            pytest.param([one], marks=pytest.mark.long) if one in INDEPENDENT else [one]
+            for one in BUGS
+        ),
+    ],
+    ids=", ".join,
+)
 async def test_a_planted_bug_fails_the_run(
-    run: Run, capsys: pytest.CaptureFixture[str], bug: str
+    run: Run, capsys: pytest.CaptureFixture[str], bugs: list[str]
 ) -> None:
-    right, wrong, error = BUGS[bug]
-    assert SOURCE.count(right) == 1
-    assert not (await run(1, SOURCE.replace(right, wrong))).verdict()
-    assert error in capsys.readouterr().out
+    source, errors = SOURCE, []
+    for right, wrong, error in map(BUGS.get, bugs):
+        assert source.count(right) == 1
+        source = source.replace(right, wrong)
+        errors.append(error)
+    assert not (await run(1, source)).verdict()
+    output = capsys.readouterr().out
+    assert [one for one in errors if one not in output] == []
 
 
 async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
