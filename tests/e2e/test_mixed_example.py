@@ -34,21 +34,21 @@ def example(tmp_path: Path, *arguments: str) -> str:
 
 
 @needs_typescript
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_planner_buys_with_its_tools(tmp_path: Path) -> None:
     assert "6 purchases, each with one order" in example(tmp_path)
 
 
 @needs_typescript
+@pytest.mark.long
 @pytest.mark.parametrize(
     "options",
     [
         pytest.param(
             "--duration 12 --replicas 1 --nemesis agent-partition,agent-kill --quiet 2:2",
             id="short",
-            marks=pytest.mark.slow,
         ),
-        pytest.param("--duration 60", id="full", marks=pytest.mark.long),
+        pytest.param("--duration 60", id="full"),
     ],
 )
 def test_it_survives_kills_and_partitions(tmp_path: Path, options: str) -> None:
