@@ -16,7 +16,7 @@ from tests.support.fan_out import ANSWERS, TOPICS, FanOut
 from tests.support.rpc import local_node
 from tests.support.web import served_web
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 async def test_one_click_on_the_cause_completes_the_run() -> None:

@@ -53,7 +53,10 @@ def stranger(cluster: LocalCluster, cluster_id: str, node_id: str) -> tuple[list
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "reason"), [("cluster", "NOT_HERE"), ("node", "UNKNOWN_NODE")])
+@pytest.mark.parametrize(
+    ("kind", "reason"),
+    [("cluster", "NOT_HERE"), pytest.param("node", "UNKNOWN_NODE", marks=pytest.mark.long)],
+)
 async def test_a_stranger_is_refused_and_changes_nothing(
     cluster: LocalCluster, tmp_path: Path, kind: str, reason: str
 ) -> None:

@@ -64,7 +64,7 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
     "name",
     [
         "one byte short",
-        pytest.param("half a record behind", marks=pytest.mark.slow),
+        pytest.param("half a record behind", marks=pytest.mark.long),
         pytest.param("cut inside a header", marks=pytest.mark.long),
         pytest.param("garbage behind", marks=pytest.mark.long),
     ],

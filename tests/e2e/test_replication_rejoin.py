@@ -35,7 +35,7 @@ async def test_a_follower_that_loses_its_data_under_load_rejoins(
     default_cluster: LocalCluster,
 ) -> None:
     cluster = default_cluster
-    load = AcknowledgedLoad(endpoints(cluster))
+    load = AcknowledgedLoad(endpoints(cluster), pause_s=0.03)
     load.start()
     await acknowledged_more(load, 20)
     leader, (victim, _) = await asyncio.to_thread(leader_and_followers, cluster)
@@ -75,7 +75,7 @@ async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalClu
     await asyncio.to_thread(cluster.down, 0, wipe=True)  # a node may not have joined yet
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     default_cluster: LocalCluster,
 ) -> None:
