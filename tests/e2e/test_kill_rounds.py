@@ -16,12 +16,14 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rounds", [1, pytest.param(50, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    ("rounds", "pause_s"), [(1, 0.03), pytest.param(50, 0.005, marks=pytest.mark.long)]
+)
 async def test_killing_the_leader_any_node_or_all_nodes_loses_nothing(
-    default_cluster: LocalCluster, rounds: int
+    default_cluster: LocalCluster, rounds: int, pause_s: float
 ) -> None:
     cluster, rng = default_cluster, random.Random(20_251)
-    load = AcknowledgedLoad(endpoints(cluster))
+    load = AcknowledgedLoad(endpoints(cluster), pause_s=pause_s)
 
     async def kill_and_restart(*victims: str) -> None:
         await acknowledged_more(load, 10)

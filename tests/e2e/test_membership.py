@@ -31,6 +31,7 @@ from tests.support.faults import (
     running_cluster,
     wait_for_log,
 )
+from tests.support.pages import Shell
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
@@ -157,8 +158,8 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
         places = ("--address", node.address, "--peer-address", node.peer_address)
         done = await asyncio.to_thread(coord, cluster, "member", "replace", dead, "n4", *places)
         assert done.returncode == 0, done.stderr
-        listed = await asyncio.to_thread(coord, cluster, "member", "list", "-o", "json")
-        members = json.loads(listed.stdout)["members"]
+        listed = await Shell(cluster.endpoints).run("coord member list -o json")
+        members = json.loads(listed)["members"]
         assert [m["id"] for m in members] == sorted({"n1", "n2", "n3", "n4"} - {dead})
         assert not any(m["learner"] for m in members)
         async with Client(node.address, name="reader") as client:
@@ -208,20 +209,3 @@ async def test_changes_that_are_not_possible_are_refused(
         with pytest.raises(FailedPreconditionError, match="cannot be reached"):
             await client.cluster.remove_member(other)
         assert len(await voters(client)) == 3
-
-
-async def test_a_node_gives_its_digest_as_soon_as_it_has_restarted(cluster: LocalCluster) -> None:
-    """The client's channel to that node may still be waiting to reconnect."""
-    async with Client(endpoints(cluster), name="digests") as client:
-        leader = await asyncio.to_thread(cluster.wait_for_leader)
-        node = next(one for one in cluster.node_ids if one != leader)
-        cluster.kill(node)
-        assert [one.node_id for one in await client.cluster.digests() if one.error] == [node]
-        starting = asyncio.create_task(asyncio.to_thread(cluster.start, node))
-        while not (await asyncio.wait([starting], timeout=0.05))[0]:
-            await client.cluster.digests()
-        await starting
-        digests = await client.cluster.digests()
-        assert [one.error for one in digests] == [None] * 3
-        (address,) = [one.address for one in digests if one.node_id == node]
-        assert (await client.cluster.node_status(address)).member.id == node

@@ -1,5 +1,5 @@
-"""Clients that vanish in the middle of a call, and calls that ask for too much, against a cluster
-of real nodes: directly at the leader, and through a follower."""
+"""Clients that vanish in the middle of a call, calls that ask for too much, and calls to a node
+that has just restarted, on real nodes: directly at the leader, and through a follower."""
 
 from __future__ import annotations
 
@@ -226,3 +226,21 @@ async def test_a_deadline_that_cannot_be_met_ends_the_call_in_time(
     assert ended.value.reason in {"DEADLINE", "DEADLINE_EXCEEDED", "UNREACHABLE"}, ended.value
     await client.kv.put("in time", b"x")
     await equal_digests(cluster)
+
+
+@pytest.mark.slow
+async def test_a_node_gives_its_digest_as_soon_as_it_has_restarted(cluster: LocalCluster) -> None:
+    """The client's channel to that node may still be waiting to reconnect."""
+    async with Client(endpoints(cluster), name="digests") as client:
+        leader = await asyncio.to_thread(cluster.wait_for_leader)
+        node = next(one for one in cluster.node_ids if one != leader)
+        cluster.kill(node)
+        assert [one.node_id for one in await client.cluster.digests() if one.error] == [node]
+        starting = asyncio.create_task(asyncio.to_thread(cluster.start, node))
+        while not (await asyncio.wait([starting], timeout=0.05))[0]:
+            await client.cluster.digests()
+        await starting
+        digests = await client.cluster.digests()
+        assert [one.error for one in digests] == [None] * 3
+        (address,) = [one.address for one in digests if one.node_id == node]
+        assert (await client.cluster.node_status(address)).member.id == node

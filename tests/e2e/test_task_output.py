@@ -14,13 +14,15 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.integration
 QUEUE = "task-output"
 TASKS = 10
-KILLS = 2
 BETWEEN = 10  # chunks of each task
 PERIOD_S = 0.02
 
 
 @pytest.mark.slow
-async def test_killed_leaders_leave_no_gap_in_what_workers_keep(cluster: LocalCluster) -> None:
+@pytest.mark.parametrize("kills", [1, pytest.param(2, marks=pytest.mark.long)])
+async def test_killed_leaders_leave_no_gap_in_what_workers_keep(
+    cluster: LocalCluster, kills: int
+) -> None:
     logs: dict[str, list[OutputEvent]] = {}
     emitted = 0
 
@@ -52,7 +54,7 @@ async def test_killed_leaders_leave_no_gap_in_what_workers_keep(cluster: LocalCl
                 await asyncio.sleep(PERIOD_S)
 
         emitting = asyncio.create_task(emit())
-        for _ in range(KILLS):
+        for _ in range(kills):
             await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
             leader = await asyncio.to_thread(cluster.wait_for_leader)
             await asyncio.to_thread(cluster.kill, leader)

@@ -19,8 +19,9 @@ SLOTS = 4
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("kills", [1, pytest.param(2, marks=pytest.mark.long)])
 async def test_leaders_killed_in_mid_stream_lose_no_task_and_commit_none_twice(
-    cluster: LocalCluster,
+    cluster: LocalCluster, kills: int
 ) -> None:
     """Leases outlast the test by far: a task whose delivery was lost would never come again, and
     one that came again would show a second attempt."""
@@ -52,7 +53,7 @@ async def test_leaders_killed_in_mid_stream_lose_no_task_and_commit_none_twice(
         workers = [Client(addresses, session_ttl_ms=60_000) for _ in range(3)]
         serving = [asyncio.create_task(serve(worker)) for worker in workers]
         try:
-            for part in (1, 2):
+            for part in range(1, kills + 1):
                 await eventually(
                     lambda n=part: sum(committed.values()) >= n * TASKS // 3,  # type: ignore[misc]
                     timeout_s=30,
