@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from agentnode import Agent, ApprovalRejectedError, Context
 from agentnode.config import WorkerConfig
@@ -17,7 +18,7 @@ from tests.support.browser import Browser, Tab, chromium
 from tests.support.oidc import ANN, Company, company, oidc_provider
 from tests.support.web import served_web
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
 
 SSO = "Log in with single sign-on"
 PROCEED, FINISH = asyncio.Event(), asyncio.Event()
@@ -46,15 +47,21 @@ def issuer() -> Iterator[str]:
         yield url
 
 
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser() -> AsyncIterator[Browser]:
+    async with chromium() as running:
+        yield running
+
+
 @asynccontextmanager
-async def site(issuer: str, folder: Path) -> AsyncIterator[tuple[Browser, Company, str]]:
+async def site(issuer: str, folder: Path, browser: Browser) -> AsyncIterator[tuple[Company, str]]:
     async with (
         company(issuer, folder) as co,
         served_web(co.address, oidc=co.oidc, root_path="/ops") as url,
-        chromium() as browser,
+        browser.visit(),
     ):
         await co.register(f"{url}/ops")
-        yield browser, co, f"{url}/ops"
+        yield co, f"{url}/ops"
 
 
 @asynccontextmanager
@@ -90,9 +97,9 @@ async def poll_often(tab: Tab) -> None:
 
 
 async def test_two_tabs_deep_links_logout_and_people_without_a_role(
-    issuer: str, tmp_path: Path
+    issuer: str, tmp_path: Path, browser: Browser
 ) -> None:
-    async with site(issuer, tmp_path) as (browser, co, url):
+    async with site(issuer, tmp_path, browser) as (co, url):
         first = await browser.tab()
         second = Tab(await first.page.context.new_page(), browser.problems)
         links = {first: f"{url}/queues?search=a+%26+%C3%A9#main", second: f"{url}/limits"}
@@ -140,9 +147,9 @@ async def test_two_tabs_deep_links_logout_and_people_without_a_role(
 
 
 async def test_a_session_that_ends_loses_no_decision_and_no_output(
-    issuer: str, tmp_path: Path
+    issuer: str, tmp_path: Path, browser: Browser
 ) -> None:
-    async with site(issuer, tmp_path) as (browser, co, url), working(co):
+    async with site(issuer, tmp_path, browser) as (co, url), working(co):
         handle = await refund.submit()
         request = await handle.wait_for_approval("pay")
         link = f"{url}/review?task={request.task_id}&request={request.request_id}"
@@ -183,8 +190,10 @@ async def test_a_session_that_ends_loses_no_decision_and_no_output(
         assert tab.page.url == link
 
 
-async def test_a_session_expires_with_the_id_token(issuer: str, tmp_path: Path) -> None:
-    async with site(issuer, tmp_path) as (browser, co, url):
+async def test_a_session_expires_with_the_id_token(
+    issuer: str, tmp_path: Path, browser: Browser
+) -> None:
+    async with site(issuer, tmp_path, browser) as (co, url):
         await co.control(ttl_s=1)
         tab = await browser.tab()
         await poll_often(tab)

@@ -110,6 +110,17 @@ class Browser:
         context.set_default_timeout(PATIENCE_MS)
         return Tab(await context.new_page(), self.problems)
 
+    @asynccontextmanager
+    async def visit(self) -> AsyncIterator[None]:
+        """Enclose one test of a shared browser: check its problems, and close its tabs."""
+        try:
+            yield
+            assert not self.problems, "\n".join(self.problems)
+        finally:
+            for context in self._browser.contexts:
+                await context.close()
+            self.problems.clear()
+
 
 @asynccontextmanager
 async def chromium() -> AsyncIterator[Browser]:
