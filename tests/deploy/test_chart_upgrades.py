@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -31,11 +32,16 @@ def status(ready: bool) -> Manifest:
     return {"status": {"phase": "Running", "conditions": [condition]}}
 
 
+@cache
+def installed(values: str) -> Manifest:
+    return only(render("--set", values), "StatefulSet")
+
+
 def refusal(folder: Path, pods: str, change: str, *, orphaned: bool = False) -> str:
     """Return the error of an upgrade, or "". A file stands in for the results of `lookup`. `pods`
     has a letter for each pod: ready, unready, terminating or missing."""
     values = f"{REQUIRED},replicas={len(pods)}"
-    live = {} if orphaned else {"coord": only(render("--set", values), "StatefulSet")}
+    live = {} if orphaned else {"coord": installed(values)}
     for number, letter in enumerate(pods):
         metadata = {"deletionTimestamp": "now"} if letter == "t" else {}
         if letter != "m":

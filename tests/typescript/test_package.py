@@ -138,7 +138,9 @@ async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, de
     for block in page.blocks("ts"):
         (tmp_path / block.split()[1]).write_text(block)
     compiling = shlex.split(page.block("npx tsc").splitlines()[0])
-    run(NODE, TSC, *compiling[2:], "plan.ts", "refund.ts", "order.ts", "deposit.ts", cwd=tmp_path)
+    sources = "plan.ts", "refund.ts", "order.ts", "deposit.ts"
+    # The option skips only the compiler's own declarations. Those of the SDK are still checked.
+    run(NODE, TSC, "--skipDefaultLibCheck", *compiling[2:], *sources, cwd=tmp_path)
     if tuple(map(int, run(NODE, "-v")[1:].split(".")[:2])) >= (20, 19):
         required = run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path)
         assert required == "function\n"

@@ -1,6 +1,7 @@
 """A TypeScript worker as a process, with Python callers, children and operators."""
 
 import asyncio
+import itertools
 import json
 from dataclasses import replace
 
@@ -67,30 +68,29 @@ async def test_a_run_with_a_python_child_reads_like_any_other(address, client, w
     assert await result(client, fork) == expected
 
 
-@pytest.mark.parametrize(
-    ("name", "reason", "results"),
-    [
-        ("priced", "step price has other arguments", [10, 20]),
-        ("shortened", "one of them was removed", [10, 20]),
-        ("extended", "one of them was added", [25, 30]),
-    ],
-)
-async def test_an_operator_resolves_parked_runs(address, client, workers, name, reason, results):
+async def test_an_operator_resolves_parked_runs(address, client, workers):
+    edits = {
+        "priced": ("step price has other arguments", [10, 20]),
+        "shortened": ("one of them was removed", [10, 20]),
+        "extended": ("one of them was added", [25, 30]),
+    }
     old = workers.start(address)
-    kept, rerun = [await submit(client, workers, name) for _ in range(2)]
-    for task_id in kept, rerun:
+    runs = {name: [await submit(client, workers, name) for _ in range(2)] for name in edits}
+    for task_id in itertools.chain(*runs.values()):
         await reach(client, task_id, is_suspended)
     old.terminate()
     await eventually(lambda: old.poll() == 0)
     workers.start(address, edition=2)
-    for task_id in kept, rerun:
-        await client.tasks.signal(task_id, "go")
-        await reach(client, task_id, lambda task: task.parked)
-    assert reason in (await client.tasks.explain(kept)).summary
-    await client.tasks.resolve(kept, keep=True)
-    await client.tasks.resolve(rerun, rerun=True)
-    await client.tasks.signal(rerun, "go")
-    assert [await result(client, kept), await result(client, rerun)] == results
+    for name, (reason, results) in edits.items():
+        kept, rerun = runs[name]
+        for task_id in kept, rerun:
+            await client.tasks.signal(task_id, "go")
+            await reach(client, task_id, lambda task: task.parked)
+        assert reason in (await client.tasks.explain(kept)).summary
+        await client.tasks.resolve(kept, keep=True)
+        await client.tasks.resolve(rerun, rerun=True)
+        await client.tasks.signal(rerun, "go")
+        assert [await result(client, kept), await result(client, rerun)] == results, name
 
 
 async def test_failures_stay_with_their_runs(address, client, workers):

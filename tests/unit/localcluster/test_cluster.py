@@ -36,6 +36,14 @@ def cluster(tmp_path: Path, modes: dict[str, str]) -> Iterator[LocalCluster]:
     made.down(grace_ms=0)
 
 
+@pytest.fixture
+def single(tmp_path: Path, modes: dict[str, str]) -> Iterator[LocalCluster]:
+    """A cluster of one node, which is cheaper to start."""
+    made = LocalCluster(tmp_path / "c", 1, free_base_port(1))
+    yield made
+    made.down(grace_ms=0)
+
+
 def exists(pid: int) -> bool:
     try:
         os.kill(pid, 0)
@@ -59,18 +67,18 @@ def test_up_starts_all_and_down_leaves_nothing(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.slow
-def test_up_again_changes_nothing(cluster: LocalCluster) -> None:
-    cluster.up()
-    pids = cluster.pids
-    assert LocalCluster(cluster.directory).up() == []
-    assert cluster.pids == pids
+def test_up_again_changes_nothing(single: LocalCluster) -> None:
+    single.up()
+    pids = single.pids
+    assert LocalCluster(single.directory).up() == []
+    assert single.pids == pids
 
 
 @pytest.mark.slow
-def test_another_process_takes_the_cluster_over_by_its_directory(cluster: LocalCluster) -> None:
-    cluster.up()
-    other = LocalCluster(cluster.directory)
-    assert (other.endpoints, other.pids) == (cluster.endpoints, cluster.pids)
+def test_another_process_takes_the_cluster_over_by_its_directory(single: LocalCluster) -> None:
+    single.up()
+    other = LocalCluster(single.directory)
+    assert (other.endpoints, other.pids) == (single.endpoints, single.pids)
 
 
 @pytest.mark.slow
@@ -150,12 +158,12 @@ def test_up_shows_the_last_words_of_a_node_that_ends(
 
 @pytest.mark.slow
 def test_down_kills_a_node_that_ignores_the_request(
-    cluster: LocalCluster, modes: dict[str, str]
+    single: LocalCluster, modes: dict[str, str]
 ) -> None:
     modes["n1"] = "stubborn"
-    cluster.up()
-    pid = cluster.pids["n1"]
-    cluster.down(grace_ms=200)
+    single.up()
+    pid = single.pids["n1"]
+    single.down(grace_ms=200)
     assert not exists(pid)
 
 
@@ -206,15 +214,15 @@ def test_unknown_node_and_no_cluster_are_explained(cluster: LocalCluster) -> Non
 
 
 @pytest.mark.slow
-def test_wipe_removes_only_what_the_cluster_made(cluster: LocalCluster) -> None:
-    cluster.up()
-    (cluster.directory / "mine").write_text("x")
-    cluster.down(wipe=True)
-    assert [path.name for path in cluster.directory.iterdir()] == ["mine"]
-    (cluster.directory / "mine").unlink()
-    cluster.up()
-    cluster.down(wipe=True)
-    assert not cluster.directory.exists()
+def test_wipe_removes_only_what_the_cluster_made(single: LocalCluster) -> None:
+    single.up()
+    (single.directory / "mine").write_text("x")
+    single.down(wipe=True)
+    assert [path.name for path in single.directory.iterdir()] == ["mine"]
+    (single.directory / "mine").unlink()
+    single.up()
+    single.down(wipe=True)
+    assert not single.directory.exists()
 
 
 @pytest.mark.parametrize("content", ["{", "[]", '{"format": 99}', '{"format": 1}'])
@@ -225,16 +233,16 @@ def test_a_damaged_state_file_is_named(tmp_path: Path, content: str) -> None:
 
 
 @pytest.mark.slow
-def test_the_state_file_never_leads_to_a_foreign_process(cluster: LocalCluster) -> None:
-    cluster.up()
-    path = cluster.directory / "cluster.json"
+def test_the_state_file_never_leads_to_a_foreign_process(single: LocalCluster) -> None:
+    single.up()
+    path = single.directory / "cluster.json"
     before = json.loads(path.read_text())
     forged = json.loads(path.read_text())
     forged["processes"]["n1"] = {"pid": os.getpid(), "started": "another boot:1"}
     path.write_text(json.dumps(forged))
-    assert "n1" not in cluster.pids
+    assert "n1" not in single.pids
     with pytest.raises(LocalClusterError, match="not running"):
-        cluster.kill("n1")
+        single.kill("n1")
     path.write_text(json.dumps(before))
 
 
