@@ -1,4 +1,5 @@
-"""Every check of the conformance suite catches a planted bug, and describes it."""
+"""Every check of the conformance suite catches a planted bug, and describes it. The SDKs pass a
+sample of the checks on the same cluster."""
 
 from __future__ import annotations
 
@@ -10,11 +11,13 @@ import pytest
 import pytest_asyncio
 
 from chaos.conformance.checks import CHECKS
-from chaos.conformance.suite import Outcome, Status, open_trial, run_check
+from chaos.conformance.suite import Outcome, Status, open_trial, run_check, run_suite
 from chaos.conformance.trial import Trial
 from chaos.conformance.worker import WorkerUnderTest
 from tests.support.conformance_bugs import BUGS, IN_THREADS, Bug
+from tests.support.conformance_sdks import sdk_worker
 from tests.support.grpc_stubs import NO_COMPILER, worker_environment
+from tests.support.typescript import needs_typescript
 
 pytestmark = [
     pytest.mark.integration,
@@ -25,6 +28,12 @@ HANG_S = 20
 IN_CI = {
     "a commit after a lost lease",
     "an effect runs twice",
+}
+# Each of these restarts a process. The worker of the gRPC guide, which starts fastest, runs those
+# that it claims in test_shipped_workers.py.
+RESTARTING = {
+    *("crash", "killed-leader", "drain", "step-replay", "effect-replay", "interrupted-effect"),
+    *("skipped-approval", "replaced-effect"),
 }
 
 
@@ -73,3 +82,24 @@ async def test_threads_alone_are_no_bug(
 ) -> None:
     outcome = await outcome_with(Bug("none", check, "", IN_THREADS), shared, tmp_path, stubs)
     assert outcome.status is Status.PASSED, outcome
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("sdk", "restarting"),
+    [
+        ("python", "replaced-effect"),
+        pytest.param("typescript", "skipped-approval", marks=needs_typescript),
+    ],
+)
+async def test_an_sdk_passes_a_sample_of_the_checks(
+    sdk: str, restarting: str, shared: Trial
+) -> None:
+    left_out = RESTARTING - {restarting}
+    sample = [one for one in CHECKS if not one.short_lease and one.name not in left_out]
+    worker = WorkerUnderTest(sdk_worker(sdk), shared.cluster, shared.client, shared.ledger.address)
+    try:
+        outcomes = await run_suite(replace(shared, worker=worker), sample, print)
+    finally:
+        await worker.kill()
+    assert [one.check for one in outcomes if one.status is Status.PASSED] == sample

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -12,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from chaos.conformance.checks import CHECKS, PARTS
-from tests.support.conformance_bugs import BUGS, PYTHON, SDK_OPTIONS, Bug
+from tests.support.conformance_bugs import BUGS, Bug
+from tests.support.conformance_sdks import sdk_worker
 from tests.support.grpc_stubs import NO_COMPILER, ROOT, worker_environment
-from tests.support.nodejs import needs_node
-from tests.support.typescript import SDK, needs_typescript
+from tests.support.typescript import needs_typescript
 
 pytestmark = pytest.mark.integration
 needs_stubs = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
@@ -49,30 +48,23 @@ def plain_worker(tmp_path: Path, bug: Bug | None = None) -> str:
 
 
 @pytest.mark.parametrize(
-    "names",
+    ("sdk", "names"),
     [
-        pytest.param(QUICK, id="quick", marks=pytest.mark.slow),
-        pytest.param(WAITING, id="waiting", marks=pytest.mark.long),
-    ],
-)
-@pytest.mark.parametrize(
-    "sdk",
-    [
-        "python",
-        pytest.param("typescript", marks=needs_typescript),
-        pytest.param("plain", marks=needs_stubs),
+        pytest.param("plain", QUICK, id="plain-quick", marks=[needs_stubs, pytest.mark.slow]),
+        pytest.param("plain", WAITING, id="plain-waiting", marks=[needs_stubs, pytest.mark.long]),
+        *(
+            pytest.param(sdk, names, id=f"{sdk}-{name}", marks=[*marks, pytest.mark.long])
+            for sdk, marks in (("python", []), ("typescript", [needs_typescript]))
+            for name, names in (("quick", QUICK), ("waiting", WAITING))
+        ),
     ],
 )
 def test_a_worker_passes_the_parts_that_it_claims(
     tmp_path: Path, sdk: str, names: set[str]
 ) -> None:
+    """For the SDKs, CI runs the sample in test_planted_workers.py."""
     parts = PLAIN_PARTS if sdk == "plain" else set(PARTS)
-    if sdk == "python":
-        worker = f"{PYTHON} -m agentnode run chaos.handlers.conformance:agent {SDK_OPTIONS}"
-    elif sdk == "typescript":
-        worker = shlex.join([needs_node(), str(SDK / "examples/conformance.ts")])
-    else:
-        worker = plain_worker(tmp_path)
+    worker = plain_worker(tmp_path) if sdk == "plain" else sdk_worker(sdk)
     done = conformance(tmp_path, worker, "--only", ",".join(names), "-o", "json")
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads(done.stdout)
