@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import warnings
 from collections.abc import Mapping
+from functools import lru_cache
+from types import GenericAlias, NoneType
 from typing import Any, Final
 
 import pydantic
@@ -20,6 +22,7 @@ from coord.pb import task_type_pb2 as pb
 _FROM_ARGUMENTS: Final = ("concurrency_key", "fairness_key", "affinity_key", "delay_ms")
 _NOT_FIXED: Final = ("type", "payload_form", "rate", HEDGE)
 _MAX_SCHEMA_BYTES: Final = 65_536
+_BUILTINS: Final = (Any, None, NoneType, bool, dict, float, int, list, object, str, tuple)
 
 
 def declaration_of(signature: TaskSignature, options: Mapping[str, Any]) -> Declaration:
@@ -76,6 +79,23 @@ def _payload_schema(signature: TaskSignature) -> str:
 
 
 def _schema(annotation: Any) -> dict[str, Any] | None:
+    """The result may be shared, so it must not be modified."""
+    return _builtin_schema(annotation) if _is_builtin(annotation) else _new_schema(annotation)
+
+
+def _is_builtin(annotation: Any) -> bool:
+    """Only these can be cached: a model can be rebuilt, and unions compare equal in any order."""
+    if type(annotation) is GenericAlias:
+        return all(map(_is_builtin, (annotation.__origin__, *annotation.__args__)))
+    return any(annotation is one for one in _BUILTINS)
+
+
+@lru_cache(256)
+def _builtin_schema(annotation: Any) -> dict[str, Any] | None:
+    return _new_schema(annotation)
+
+
+def _new_schema(annotation: Any) -> dict[str, Any] | None:
     if annotation is bytes:
         return None
     try:
