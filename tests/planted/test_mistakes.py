@@ -10,8 +10,23 @@ from pathlib import Path
 import pytest
 
 from coord.testing import LocalCluster, explore
+from coord.testing.exploring.faults import Kind
 
 NAMES = sorted(path.stem for path in Path(__file__).with_name("agents").glob("*.py"))
+# A search with every kind of fault takes seconds to reach these mistakes, so its short form uses
+# only the kinds that reveal them.
+REVEALED_BY = {
+    "check_then_act": {"delay"},
+    "completion_order": {"slow"},
+    "date_in_an_idempotency_key": {"crash", "date"},
+    "fallback_after_timeout": {"slow"},
+    "lock_without_token": {"freeze"},
+    "lost_update": {"delay"},
+    "redelivered_message": {"slow"},
+    "signal_without_id": {"crash"},
+    "undone_then_retried": {"fail"},
+    "write_without_fence": {"freeze"},
+}
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("name", NAMES)]
 
@@ -28,14 +43,19 @@ async def search(name: str, version: str, **options) -> int:
     return await explore(partial(module.scenario, agent=agent), **options)
 
 
-@pytest.mark.parametrize("seconds", [200, pytest.param(60, marks=pytest.mark.long)])
-async def test_the_mistake_is_found(name, seconds):
+@pytest.mark.parametrize(
+    ("seconds", "kinds"),
+    [(200, REVEALED_BY), pytest.param(60, {}, marks=pytest.mark.long)],
+    ids=["short", "long"],
+)
+async def test_the_mistake_is_found(name, seconds, kinds):
     """The search ends at the failure, so only the shorter budget depends on the machine's speed."""
     module = load(name)
     async with LocalCluster() as cluster:
         await module.scenario(cluster, module.mistaken)  # an ordinary test misses it
+    without = sorted(set(Kind) - set(kinds.get(name, Kind)))
     with pytest.raises(AssertionError, match="Repeat it with"):
-        await search(name, "mistaken", seconds=seconds)
+        await search(name, "mistaken", seconds=seconds, without=without)
 
 
 @pytest.mark.parametrize("seconds", [0.3, pytest.param(60, marks=pytest.mark.long)])

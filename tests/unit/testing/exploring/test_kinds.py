@@ -46,11 +46,19 @@ def test_every_kind_has_a_mistake():
 
 
 @pytest.mark.parametrize(("kind", "scenario"), MISTAKES)
-async def test_only_one_kind_reveals_the_mistake(kind, scenario):
+async def test_its_kind_reveals_the_mistake(kind, scenario):
     deploy = planted.next_agent if kind == "deploy" else None
     with pytest.raises(AssertionError) as caught:
         await explore(scenario, seconds=200, deploy=deploy, without=only(kind))
     assert f'seed="0 {kind}' in caught.value.__notes__[-1]
+
+
+@pytest.mark.parametrize(
+    ("kind", "scenario"),
+    [pytest.param(*one, marks=() if one[0] == "fail" else pytest.mark.long) for one in MISTAKES],
+)
+async def test_no_other_kind_reveals_the_mistake(kind, scenario):
+    deploy = planted.next_agent if kind == "deploy" else None
     assert await explore(scenario, seconds=200, deploy=deploy, without=[kind]) > 10
 
 

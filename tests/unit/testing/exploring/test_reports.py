@@ -103,10 +103,11 @@ asyncio.run(main())
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "scenario", [planted.write_without_fence_in_thread, planted.tolerates_one_repeat]
+    ("scenario", "kind"),
+    [(planted.write_without_fence_in_thread, "freeze"), (planted.tolerates_one_repeat, "crash")],
 )
-async def test_the_expression_repeats_the_failure_in_another_process(scenario):
-    notes = (await failure(scenario, without=["date"])).__notes__
+async def test_the_expression_repeats_the_failure_in_another_process(scenario, kind):
+    notes = (await failure(scenario, without=[one for one in Kind if one != kind])).__notes__
     expression = re.sub(r".*?\(\w+", f"await explore({scenario.__name__}", notes[-1], count=1)
     done = await asyncio.to_thread(
         subprocess.run,
