@@ -133,6 +133,9 @@ def disk(tmp_path, monkeypatch):
     return tmp_path / "disk"
 
 
+both_fleets = pytest.mark.parametrize("fleet", [True, False], indirect=True)
+
+
 @pytest.fixture(params=[True, False], ids=["strict", "default"])
 async def fleet(cluster, disk, request):
     return Fleet(cluster, request.param)

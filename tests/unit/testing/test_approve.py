@@ -130,7 +130,8 @@ async def test_the_cluster_applies_the_deadline_even_without_a_worker(cluster):
 
 
 @pytest.mark.slow
-async def test_concurrent_requests_get_their_own_decisions_through_any_crash():
+@pytest.mark.parametrize("sample", [6, pytest.param(None, marks=pytest.mark.long)])
+async def test_concurrent_requests_get_their_own_decisions_through_any_crash(sample):
     async def scenario(cluster: LocalCluster) -> None:
         cluster.work(agent)
         handle = await ask_all.submit(["a", "b", "c"])
@@ -144,7 +145,7 @@ async def test_concurrent_requests_get_their_own_decisions_through_any_crash():
         await handle.decide("send", False, request_id=ids["a"], by="ann", reason="no")
         assert await handle.result() == ["ann: no", "expired", "c"]
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 async def test_a_list_continues_past_pages_without_a_pending_request(cluster, monkeypatch):

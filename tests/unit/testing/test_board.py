@@ -90,7 +90,10 @@ async def test_concurrent_updates_all_apply_and_record_their_author(cluster: Loc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("in_thread", [False, True])
-async def test_a_crash_anywhere_repeats_no_write_and_changes_no_read(in_thread: bool) -> None:
+@pytest.mark.parametrize("sample", [6, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_crash_anywhere_repeats_no_write_and_changes_no_read(
+    in_thread: bool, sample: int | None
+) -> None:
     own = Agent()
 
     @own.task()
@@ -118,7 +121,7 @@ async def test_a_crash_anywhere_repeats_no_write_and_changes_no_read(in_thread: 
         await cluster.advance(1)
         assert rows(cluster) == [1, 2, 0, 0, 0]
 
-    assert await crash_everywhere(test) > 12
+    assert await crash_everywhere(test, sample=sample) >= (sample or 13)
 
 
 async def test_two_writers_of_one_key(cluster: LocalCluster) -> None:

@@ -12,6 +12,7 @@ from agentnode.offline.keeping import keep
 from agentnode.replay import outcomes
 from agentnode.replay.default import marking
 from coord.client import TaskFailedError, TaskState
+from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
 from tests.support.deploys import Deploys
 from tests.support.offline import checked, verdicts
@@ -112,8 +113,10 @@ async def bank(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fixed", [Old, Aliased])
-@pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}], ids=str)
+@sampled(
+    pytest.mark.parametrize("fixed", [Old, Aliased]),
+    pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}]),
+)
 async def test_a_renamed_field_parks_the_agent_and_nothing_is_lost(bank, fixed, options):
     await bank.deploy(wallets(Renamed, **options))
     await bank.send(1)
@@ -328,8 +331,7 @@ async def board(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("body", WRITERS)
-@pytest.mark.parametrize("fixed", [Old, Aliased])
+@sampled(pytest.mark.parametrize("body", WRITERS), pytest.mark.parametrize("fixed", [Old, Aliased]))
 async def test_writing_a_board_value_back_without_a_field_parks(cluster, board, body, fixed):
     run = Deploys(cluster)
     await run.deploy(body, Renamed)

@@ -23,8 +23,11 @@ async def spent(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("in_thread", [False, True])
-async def test_charges_add_up_with_a_crash_at_every_point(in_thread):
+@pytest.mark.parametrize(
+    ("in_thread", "sample"),
+    [(False, None), (True, 5), pytest.param(True, None, marks=pytest.mark.long)],
+)
+async def test_charges_add_up_with_a_crash_at_every_point(in_thread, sample):
     agent = Agent()
 
     def model(ctx, turn):
@@ -51,7 +54,7 @@ async def test_charges_add_up_with_a_crash_at_every_point(in_thread):
         await handle.result()
         assert await spent(cluster) == 2_012
 
-    assert await crash_everywhere(test) >= 16
+    assert await crash_everywhere(test, sample=sample) >= (sample or 16)
 
 
 async def test_a_retry_pays_for_the_failed_step_and_again_outside_steps(cluster):

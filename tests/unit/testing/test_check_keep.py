@@ -13,6 +13,7 @@ from agentnode.replay.default.changes import parking
 from coord.client import Client, InvalidArgumentError, PermissionDeniedError, TaskState
 from coord.client.tasks.resolving import Foreseen, keep_in_advance
 from coord.core.journal.queries import journal_of
+from tests.support.cross_products import sampled
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.offline import checked, verdicts
 
@@ -97,8 +98,10 @@ def task_of(cluster, handle):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pause", [signal, approval, sleep, several_waits])
-@pytest.mark.parametrize("worker", ["friendly", "brief"])
+@sampled(
+    pytest.mark.parametrize("pause", [signal, approval, sleep, several_waits]),
+    pytest.mark.parametrize("worker", ["friendly", "brief"]),
+)
 async def test_a_sealed_run_keeps_waiting_and_then_continues_on_new_or_old_code(
     cluster, pause, worker
 ):

@@ -103,14 +103,15 @@ async def both(ctx: Context) -> list[str]:
 
 
 @pytest.mark.slow
-async def test_no_child_is_created_twice_wherever_a_worker_crashes():
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_no_child_is_created_twice_wherever_a_worker_crashes(sample):
     async def test(cluster):
         cluster.work(agent)
         assert await run(both) == ["a", "a"]
         (queue,) = await cluster.client.queues.list()
         assert queue.submitted_total == 3
 
-    assert await crash_everywhere(test) > 10
+    assert await crash_everywhere(test, sample=sample) >= (sample or 11)
 
 
 @agent.task(retry=Retry(1))

@@ -9,6 +9,7 @@ import pytest
 
 from agentnode import Agent, Context, PermanentError, Result, Results, wait_for
 from coord.client import FailedPreconditionError, NotFoundError, ValueLostError, WorkflowFailedError
+from tests.support.cross_products import sampled
 
 ORDERS = [1, 2, 3, 4, 5]
 
@@ -128,8 +129,12 @@ async def start_mailing(cluster, route, receipt):
     return await parent.start()
 
 
-@pytest.mark.parametrize("receipt", [None, "sent"])
-@pytest.mark.parametrize("route", ["child", "map of children", "map in a child", "fork", "added"])
+@sampled(
+    pytest.mark.parametrize("receipt", [None, "sent"]),
+    pytest.mark.parametrize(
+        "route", ["child", "map of children", "map in a child", "fork", "added"]
+    ),
+)
 async def test_result_raises_for_a_copy_of_a_deleted_result(cluster, route, receipt):
     run = await start_mailing(cluster, route, receipt)
     if route == "fork":

@@ -22,7 +22,8 @@ async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["async", "step", "plain", "plain step"])
-async def test_the_order_that_was_charged_is_acknowledged(kind: str) -> None:
+@pytest.mark.parametrize("sample", [5, pytest.param(None, marks=pytest.mark.long)])
+async def test_the_order_that_was_charged_is_acknowledged(kind: str, sample: int | None) -> None:
     async def scenario(cluster: LocalCluster) -> None:
         agent, charged = Agent(), set[bytes]()
 
@@ -56,7 +57,7 @@ async def test_the_order_that_was_charged_is_acknowledged(kind: str) -> None:
         (billed,) = (await cluster.client.topics.read("bills")).messages
         assert charged == {billed.value}
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 async def test_a_polling_handler_replays_its_empty_fetches_and_a_large_value() -> None:

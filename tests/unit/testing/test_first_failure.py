@@ -16,6 +16,7 @@ from coord.client import Budget
 from coord.client.diagnosis.failures import MAX_DEPTH
 from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
+from tests.support.cross_products import sampled
 from tests.support.fan_out import ANSWERS, TOPICS, FanOut
 from tests.support.pages import Page, Shell
 
@@ -40,8 +41,10 @@ def types_on(found: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("root", ["report", "pipeline", "publish"])
-@pytest.mark.parametrize("fault", ["malformed", "down"])
+@sampled(
+    pytest.mark.parametrize("root", ["report", "pipeline", "publish"]),
+    pytest.mark.parametrize("fault", ["malformed", "down"]),
+)
 async def test_one_advised_command_recovers_the_run(cluster, root: str, fault: str) -> None:
     app, topics = FanOut(), TOPICS[:4]
     getattr(app, fault).add(topics[2])

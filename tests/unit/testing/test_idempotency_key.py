@@ -20,7 +20,10 @@ from coord.testing import LocalCluster, crash_everywhere
 
 
 @pytest.mark.slow
-async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes() -> None:
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes(
+    sample: int | None,
+) -> None:
     async def scenario(cluster: LocalCluster) -> None:
         agent, seen = Agent(), set[tuple[str, str]]()
 
@@ -42,7 +45,7 @@ async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes() 
             await cluster.client.mailboxes.request("mailer/1", name, timeout_ms=600_000)
         assert len(seen) == len({UUID(key) for _, key in seen}) == len(dict(seen)) == 8
 
-    assert await crash_everywhere(scenario) > 10
+    assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
 async def test_an_operators_retry_on_new_code_keeps_the_key_and_a_fork_does_not() -> None:

@@ -394,7 +394,9 @@ async def test_everything_is_as_before_afterwards() -> None:
 
 
 @pytest.mark.slow
-def test_a_test_that_waits_for_ever_fails() -> None:
+def test_a_test_that_waits_for_ever_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("coord.testing.virtual_time._ENDLESS_MS", 30 * 86_400_000)
+
     async def wait() -> None:
         async with LocalCluster() as cluster:
             task = await cluster.client.tasks.submit("nobody-works-on-this", b"")

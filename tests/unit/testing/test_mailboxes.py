@@ -151,8 +151,9 @@ async def test_bad_names_are_refused(cluster: LocalCluster) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("blocking", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
 async def test_each_message_is_stored_and_observed_once_wherever_a_worker_crashes(
-    blocking: bool,
+    blocking: bool, sample: int | None
 ) -> None:
     agent, order = Agent(), Order("tea", date(2030, 1, 2))
 
@@ -184,7 +185,7 @@ async def test_each_message_is_stored_and_observed_once_wherever_a_worker_crashe
         counts = [len(await drain(cluster, name)) for name in ("in", "out", "shop")]
         assert [*counts, (await cluster.client.topics.get("log")).messages] == [1, 1, 0, 1]
 
-    assert await crash_everywhere(test) >= 12
+    assert await crash_everywhere(test, sample=sample) >= (sample or 12)
 
 
 async def test_a_message_reaches_a_waiting_task_in_two_writes(cluster: LocalCluster) -> None:

@@ -24,6 +24,7 @@ from agentnode import (
 )
 from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
+from tests.support.cross_products import sampled
 from tests.support.middleware import Recorder
 from tests.support.pages import Page
 
@@ -124,8 +125,7 @@ async def test_each_turn_of_an_agent_begins_with_a_first_run(cluster):
 
 
 @pytest.mark.slow
-@both_forms
-@pytest.mark.parametrize("event", ["drain", "cancel", *TIMEOUTS])
+@sampled(both_forms, pytest.mark.parametrize("event", ["drain", "cancel", *TIMEOUTS]))
 async def test_of_all_interruptions_only_a_timeout_is_an_error(cluster, form, event):
     closed = []
 
@@ -209,9 +209,11 @@ async def test_an_error_is_new_once_for_each_middleware(cluster):
 
 
 @pytest.mark.slow
-@both_forms
-@pytest.mark.parametrize("when", ["before", "after", "twice"])
-@pytest.mark.parametrize("where", ["buy", "price", "pay", "replayed pay"])
+@sampled(
+    both_forms,
+    pytest.mark.parametrize("when", ["before", "after", "twice"]),
+    pytest.mark.parametrize("where", ["buy", "price", "pay", "replayed pay"]),
+)
 async def test_its_failure_fails_the_attempt_and_repeats_no_effect(cluster, form, where, when):
     def flaky(op):
         name = "replayed " * (op.replay and op.kind != "attempt") + op.name
@@ -408,7 +410,8 @@ async def test_dependencies_reach_steps_on_other_threads(cluster):
 
 
 @pytest.mark.slow
-async def test_concurrent_calls_survive_every_crash():
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_concurrent_calls_survive_every_crash(sample):
     agent = Agent(middleware=[provide, meddle])
 
     @agent.task()
@@ -425,7 +428,7 @@ async def test_concurrent_calls_survive_every_crash():
         cluster.work(agent)
         assert await (await work.submit()).result() == 6
 
-    await crash_everywhere(scenario)
+    await crash_everywhere(scenario, sample=sample)
 
 
 @pytest.mark.parametrize(

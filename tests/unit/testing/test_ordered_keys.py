@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from agentnode import Agent, Concurrency, Context, Node, PermanentError, Retry, days, key, wait_for
 from coord.client import CoordError, TaskState, WorkflowState
 from coord.testing import LocalCluster
+from tests.support.cross_products import sampled
 
 
 class Ticket(BaseModel):
@@ -56,8 +57,10 @@ class Desk:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mishap", ["retry", "sleep", "crash"])
-@pytest.mark.parametrize("as_workflow", [False, True])
+@sampled(
+    pytest.mark.parametrize("mishap", ["retry", "sleep", "crash"]),
+    pytest.mark.parametrize("as_workflow", [False, True]),
+)
 async def test_the_first_keeps_its_turn(
     cluster: LocalCluster, mishap: str, as_workflow: bool
 ) -> None:

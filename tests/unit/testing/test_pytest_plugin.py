@@ -29,7 +29,8 @@ def run(folder: Path, *options: str) -> str:
     """Return what pytest says of the tests, with pytest-asyncio in its strict mode."""
     (folder / "test_seeds.py").write_text(TESTS, encoding="utf-8")
     quiet = ("-p", "no:cacheprovider", "--tb=short", "--strict-markers")
-    command = [sys.executable, "-m", "pytest", *quiet, *options, "test_seeds.py"]
+    unused = ("-pno:langsmith_plugin", "-pno:hypothesispytest", "-pno:xdist")  # slow to import
+    command = [sys.executable, "-m", "pytest", *quiet, *unused, *options, "test_seeds.py"]
     done = subprocess.run(
         command, cwd=folder, capture_output=True, text=True, timeout=60, check=False
     )

@@ -328,7 +328,8 @@ async def test_only_the_queues_with_a_topic_publish(cluster):
 
 
 @pytest.mark.slow
-async def test_a_thousand_runs_each_get_their_events_in_order(cluster):
+@pytest.mark.parametrize("half", [60, pytest.param(500, marks=pytest.mark.long)])
+async def test_many_runs_each_get_their_events_in_order(cluster, half):
     app, seen = Agent(queue="q"), {}
 
     @app.subscribe("events")
@@ -336,11 +337,10 @@ async def test_a_thousand_runs_each_get_their_events_in_order(cluster):
         seen.setdefault(event.task_id, []).append(event.outcome)
 
     cluster.work(app, slots=100)
-    handles = await pay.map([hours(1)] * 1_000)
+    handles = await pay.map([hours(1)] * 2 * half)
     await cluster.advance(minutes=1)
     await cluster.lose_leader()
-    await asyncio.gather(*[one.decide("pay") for one in handles[:500]])
+    await asyncio.gather(*[one.decide("pay") for one in handles[:half]])
     await cluster.advance(minutes=70)
-    assert [seen[one.task_id] for one in handles] == [["", "approved"]] * 500 + [
-        ["", "expired"]
-    ] * 500
+    expected = [["", "approved"]] * half + [["", "expired"]] * half
+    assert [seen[one.task_id] for one in handles] == expected

@@ -7,6 +7,7 @@ import pytest
 from agentnode import Agent, Context, InvalidMessageError, TaskContext, WaitTimeoutError
 from coord.client import NewMessage
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.cross_products import sampled
 
 BURST = {"quiet_ms": 10_000, "max_wait_ms": 30_000, "returns": int}
 
@@ -60,8 +61,10 @@ async def expect_after(cluster, seconds, batch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("blocking", [False, True])
-@pytest.mark.parametrize("key", [None, "burst"])
+@sampled(
+    pytest.mark.parametrize("blocking", [False, True]),
+    pytest.mark.parametrize("key", [None, "burst"]),
+)
 async def test_a_burst_ends_at_the_maximum_wait_or_when_it_is_quiet(cluster, blocking, key):
     cluster.work(forwarder(blocking, key=key))
     await send(cluster, 0, 1, 2, 3)

@@ -18,6 +18,7 @@ from coord.client.owned.unowned import unowned_data
 from coord.integrations.chat import chat_task
 from coord.integrations.webhooks import webhook_app
 from coord.testing import LocalCluster
+from tests.support.cross_products import sampled
 from tests.support.offline import checked
 from tests.support.webhooks import SECRET, deliver
 
@@ -143,7 +144,11 @@ class Webhook(Feature):
         await self.client.topics.delete(f"webhook/{self.stored}")
 
 
-@pytest.fixture(params=[Subscriber, Schedule, Chat, Webhook])
+FEATURES = [Subscriber, Schedule, Chat, Webhook]
+all_features = pytest.mark.parametrize("app", FEATURES, indirect=True)
+
+
+@pytest.fixture(params=FEATURES)
 async def app(request, cluster):
     """A feature whose first release, `bill` in queue `shop`, has handled one input."""
     feature = request.param(cluster)
@@ -158,7 +163,7 @@ async def forget_owners(client):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_recorded", [True, False])
+@sampled(pytest.mark.parametrize("is_recorded", [True, False]), all_features)
 async def test_an_alias_takes_the_data_along_for_good(app, is_recorded):
     if not is_recorded:
         await forget_owners(app.client)
@@ -178,7 +183,10 @@ async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}])
+@sampled(
+    pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}]),
+    all_features,
+)
 async def test_a_move_with_the_name_that_check_prints_takes_the_data_along(app, rename):
     report = await checked(app.client, app.build(queue="billing", **rename))
     message = "".join(report.warnings if isinstance(app, Chat | Webhook) else report.held_back)
@@ -214,7 +222,7 @@ async def test_a_move_with_the_old_names_serves_both_queues(app):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_first_running", [True, False])
+@sampled(pytest.mark.parametrize("is_first_running", [True, False]), all_features)
 async def test_the_same_code_on_a_second_queue_never_gets_the_data(app, logged, is_first_running):
     if not is_first_running:
         await app.workers.stop()
@@ -262,14 +270,17 @@ async def test_a_recorded_move_stays_and_a_move_back_needs_the_name(app):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("edit", "is_recorded"),
-    [
-        ({}, True),
-        ({}, False),
-        ({"body": "print()"}, True),
-        ({"module": "billing"}, True),
-    ],
+@sampled(
+    pytest.mark.parametrize(
+        ("edit", "is_recorded"),
+        [
+            ({}, True),
+            ({}, False),
+            ({"body": "print()"}, True),
+            ({"module": "billing"}, True),
+        ],
+    ),
+    all_features,
 )
 async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_recorded):
     if not is_recorded:
@@ -334,8 +345,11 @@ async def test_a_new_function_does_not_get_the_data_of_its_renamed_namesake(app)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("queue", ["shop", "mail"])
-@pytest.mark.parametrize("is_running", [True, False])
+@sampled(
+    pytest.mark.parametrize("queue", ["shop", "mail"]),
+    pytest.mark.parametrize("is_running", [True, False]),
+    all_features,
+)
 async def test_another_application_is_not_held_back(app, queue, is_running):
     if not is_running:
         await app.workers.stop()
@@ -517,7 +531,7 @@ async def test_a_switch_to_strict_with_the_suggested_name_keeps_the_data(app):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing"])
+@sampled(pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing"]), all_features)
 async def test_a_switch_to_strict_is_held_back_if_the_data_has_another_name(app, earlier):
     code = {"queue": "billing"} if earlier == "a move" else {"function": "charge"}
     if earlier == "a rename":

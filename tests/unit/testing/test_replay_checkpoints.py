@@ -7,6 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from agentnode import Agent, ApprovalRejectedError, Context
+from tests.support.cross_products import sampled
 from tests.support.deploys import Deploys
 from tests.support.offline import verdicts
 
@@ -49,9 +50,11 @@ async def spawned(ctx, keyed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("on_change", ["park", "rerun"])
-@pytest.mark.parametrize("keyed", [True, False])
-@pytest.mark.parametrize("body", [resuming, blocking, spawned])
+@sampled(
+    pytest.mark.parametrize("on_change", ["park", "rerun"]),
+    pytest.mark.parametrize("keyed", [True, False]),
+    pytest.mark.parametrize("body", [resuming, blocking, spawned]),
+)
 async def test_a_resumed_loop_does_not_get_an_earlier_round(app, warnings, body, keyed, on_change):
     await app.deploy(body, keyed, on_change=on_change)
     await answer(app, "ab")
@@ -171,9 +174,11 @@ async def edited(ctx, app, reads, step, prompt):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("reads", [False, True])
-@pytest.mark.parametrize("edit", [("write", "generous"), ("compose", "brief")])
-@pytest.mark.parametrize("remedy", ["rollback", "keep", "rerun"])
+@sampled(
+    pytest.mark.parametrize("reads", [False, True]),
+    pytest.mark.parametrize("edit", [("write", "generous"), ("compose", "brief")]),
+    pytest.mark.parametrize("remedy", ["rollback", "keep", "rerun"]),
+)
 async def test_a_changed_step_before_the_checkpoint_parks_the_run(app, reads, edit, remedy):
     await app.deploy(drafts, app, reads)
     await app.deploy(edited, app, reads, *edit)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.cross_products import sampled
 from tests.support.edited_files import EditedApp
 from tests.support.offline import verdicts
 from tests.support.pages import Shell
@@ -45,9 +46,11 @@ SKIPS = [("LIMIT = 100", "LIMIT = 200"), ("150 > LIMIT", "150 < LIMIT")]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("edit", SKIPS)
-@pytest.mark.parametrize("payment", PAYMENTS)
-@pytest.mark.parametrize("head", ["for order in ORDERS:", "if order := 'a':"])
+@sampled(
+    pytest.mark.parametrize("edit", SKIPS),
+    pytest.mark.parametrize("payment", PAYMENTS),
+    pytest.mark.parametrize("head", ["for order in ORDERS:", "if order := 'a':"]),
+)
 async def test_a_rejected_refund_is_not_paid(app, head, payment, edit):
     text = REFUND.replace("for order in ORDERS:", head).replace("PAYMENT", payment)
     await app.start(text.replace("ORDERS", "'ab'"))
@@ -61,18 +64,20 @@ async def test_a_rejected_refund_is_not_paid(app, head, payment, edit):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "wait",
-    [
-        "ctx.wait('go')",
-        "ctx.wait('go', key='k')",
-        "ctx.wait('go', key='k', timeout_ms=days(1))",
-        "asyncio.gather(ctx.wait('go'), ctx.sleep(hours(1)))",
-        "asyncio.gather(ctx.wait('go'), ctx.wait('other'))",
-    ],
+@sampled(
+    pytest.mark.parametrize(
+        "wait",
+        [
+            "ctx.wait('go')",
+            "ctx.wait('go', key='k')",
+            "ctx.wait('go', key='k', timeout_ms=days(1))",
+            "asyncio.gather(ctx.wait('go'), ctx.sleep(hours(1)))",
+            "asyncio.gather(ctx.wait('go'), ctx.wait('other'))",
+        ],
+    ),
+    pytest.mark.parametrize("is_checkpointed", [False, True]),
+    pytest.mark.parametrize("edit", [SKIPS[0], ("dollars > LIMIT", "dollars > 2 * LIMIT")]),
 )
-@pytest.mark.parametrize("is_checkpointed", [False, True])
-@pytest.mark.parametrize("edit", [SKIPS[0], ("dollars > LIMIT", "dollars > 2 * LIMIT")])
 async def test_a_signal_is_a_decision_too(app, wait, is_checkpointed, edit):
     await app.start(f"""
         LIMIT = 100
@@ -138,8 +143,10 @@ RENAMES = [
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", ["ctx.wait('go')", "ctx.sleep(seconds(50))"])
-@pytest.mark.parametrize(("call", "edit"), RENAMES)
+@sampled(
+    pytest.mark.parametrize("end", ["ctx.wait('go')", "ctx.sleep(seconds(50))"]),
+    pytest.mark.parametrize(("call", "edit"), RENAMES),
+)
 async def test_a_renamed_action_parks_before_it_happens_again(app, call, edit, end):
     await app.start(ACTION.replace("CALL", call).replace("END", end))
     await app.deploy(*edit)

@@ -32,7 +32,8 @@ async def race(*calls):
 
 
 @pytest.mark.slow
-async def test_the_task_suspends_once_its_steps_have_ended():
+@pytest.mark.parametrize("sample", [6, pytest.param(None, marks=pytest.mark.long)])
+async def test_the_task_suspends_once_its_steps_have_ended(sample):
     async def test(cluster):
         def body(ctx):
             calls = ctx.wait("a"), ctx.step(asyncio.sleep, 5, "step"), ctx.wait("a")
@@ -50,7 +51,7 @@ async def test_the_task_suspends_once_its_steps_have_ended():
         assert await handle.status() is TaskState.COMPLETED
         assert await handle.result() == [1, "step", 2, None]
 
-    await crash_everywhere(test)
+    await crash_everywhere(test, sample=sample)
 
 
 async def test_more_waits_than_one_request_can_name(cluster):

@@ -28,6 +28,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.testing import LocalCluster
+from tests.support.cross_products import sampled
 from tests.support.outages import Shop, failed, follow_advice, shop
 
 __all__ = ["shop"]
@@ -174,10 +175,12 @@ async def test_an_added_node_and_its_planner_resume(cluster: LocalCluster, shop:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("workflow_id", "node"), [("w", ""), ("w", "inner"), ("w", "inner/b"), ("w/inner", "b")]
+@sampled(
+    pytest.mark.parametrize(
+        ("workflow_id", "node"), [("w", ""), ("w", "inner"), ("w", "inner/b"), ("w/inner", "b")]
+    ),
+    pytest.mark.parametrize("asks", [False, True]),
 )
-@pytest.mark.parametrize("asks", [False, True])
 async def test_a_resume_reaches_children(
     cluster: LocalCluster, shop: Shop, workflow_id: str, node: str, asks: bool
 ) -> None:

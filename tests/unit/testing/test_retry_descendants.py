@@ -13,6 +13,7 @@ from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days, 
 from coord.client import BulkAction, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
 from coord.node.rpc.server import Driver
 from coord.testing import crash_everywhere
+from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
@@ -113,8 +114,10 @@ def repeated():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("style", ["gather", "group", "count", "first", "cancel"])
-@pytest.mark.parametrize("kind", KINDS)
+@sampled(
+    pytest.mark.parametrize("style", ["gather", "group", "count", "first", "cancel"]),
+    pytest.mark.parametrize("kind", KINDS),
+)
 async def test_one_retry_recovers_a_fan_out(cluster, kind, style):
     down.update("ac")
     run = await failed(cluster, await fan_out.submit(kind, style))
@@ -186,8 +189,10 @@ async def with_fallback(ctx: Context, style: str, name: str = "") -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("attempts", [1, 3])
-@pytest.mark.parametrize("style", ["after", "inside", "default"])
+@sampled(
+    pytest.mark.parametrize("attempts", [1, 3]),
+    pytest.mark.parametrize("style", ["after", "inside", "default"]),
+)
 async def test_a_child_whose_failure_was_handled_stays_dead(cluster, style, attempts):
     down.update(["primary", "publish"])
     run = await failed(cluster, await with_fallback.options(max_attempts=attempts).submit(style))

@@ -19,6 +19,7 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.tasks.recovery.rewinding import can_retry_from
+from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
@@ -112,8 +113,10 @@ async def retry_from(cluster, task_id, name, flags=""):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_patient", [False, True])
-@pytest.mark.parametrize("kind", ["task", "nested", "around"])
+@sampled(
+    pytest.mark.parametrize("is_patient", [False, True]),
+    pytest.mark.parametrize("kind", ["task", "nested", "around"]),
+)
 async def test_the_model_is_asked_again_and_the_run_completes(cluster, kind, is_patient):
     malformed.add("b")
     run = await root.submit(kind, is_patient)

@@ -10,6 +10,7 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Retry, approve, gather
 from coord.client import CoordError, FailedPreconditionError, TaskFailedError, WorkflowFailedError
 from coord.testing import LocalCluster
+from tests.support.cross_products import sampled
 
 
 @pytest.fixture
@@ -320,8 +321,10 @@ async def test_run_and_submit_find_each_others_runs_without_an_error(cluster, ki
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["task", "workflow"])
-@pytest.mark.parametrize("days", [0, 1, 40])
+@sampled(
+    pytest.mark.parametrize("kind", ["task", "workflow"]),
+    pytest.mark.parametrize("days", [0, 1, 40]),
+)
 async def test_an_interrupted_call_that_another_worker_completed(cluster, capsys, kind, days):
     agent, sent, started = Agent(), [], asyncio.Event()
 

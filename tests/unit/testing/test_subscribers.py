@@ -49,7 +49,10 @@ async def publish(cluster: LocalCluster, *numbers: int, key: str = "") -> None:
 
 
 @pytest.mark.slow
-async def test_each_message_has_one_task_in_order_wherever_a_worker_crashes() -> None:
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_each_message_has_one_task_in_order_wherever_a_worker_crashes(
+    sample: int | None,
+) -> None:
     async def scenario(cluster: LocalCluster) -> None:
         agent, client = Agent(), cluster.client
 
@@ -69,7 +72,7 @@ async def test_each_message_has_one_task_in_order_wherever_a_worker_crashes() ->
         assert [one.json() for one in (await client.topics.read("bills")).messages] == [3, 1, 2, 4]
         assert (await client.queues.get("default")).submitted_total == 4
 
-    assert await crash_everywhere(scenario) > 20
+    assert await crash_everywhere(scenario, sample=sample) >= (sample or 21)
 
 
 async def test_a_dispatch_is_atomic_and_fenced(cluster: LocalCluster) -> None:

@@ -19,6 +19,7 @@ from agentnode import (
 from coord.client import InvalidArgumentError, LockNotAcquiredError, StaleFencingTokenError
 from coord.testing import crash_everywhere
 from tests.support.blobs import checked_state
+from tests.support.cross_products import sampled
 
 
 class World:
@@ -69,6 +70,7 @@ def add_in_thread(ctx, ask=False):
 
 
 both_kinds = pytest.mark.parametrize("body", [add, add_in_thread])
+both_fleets = pytest.mark.parametrize("fleet", [True, False], indirect=True)
 
 
 class Fleet:
@@ -138,7 +140,7 @@ async def fleet(request, cluster):
 # ---- it is held until the block ends
 
 
-@both_kinds
+@sampled(both_kinds, both_fleets)
 async def test_a_failed_attempt_keeps_the_lock_for_its_retry(fleet, body):
     world.outages["write"] = 1
     handles = await fleet.start(fleet.task(body), False, False)
@@ -146,7 +148,7 @@ async def test_a_failed_attempt_keeps_the_lock_for_its_retry(fleet, body):
     assert (world.value, world.log) == (2, ["read", "write"] * 2)
 
 
-@both_kinds
+@sampled(both_kinds, both_fleets)
 async def test_it_is_held_through_a_wait_a_crash_and_a_failover(fleet, body):
     first, second = await fleet.start(fleet.task(body), True, False, slots=1)
     fleet.workers.kill()
@@ -159,7 +161,8 @@ async def test_it_is_held_through_a_wait_a_crash_and_a_failover(fleet, body):
 
 
 @pytest.mark.slow
-async def test_a_crash_at_any_point_loses_no_update():
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_crash_at_any_point_loses_no_update(sample):
     async def test(cluster):
         world.__init__()
         fleet = Fleet(cluster, strict=True)
@@ -169,7 +172,7 @@ async def test_a_crash_at_any_point_loses_no_update():
             await handle.result()
         assert world.value == 2
 
-    assert await crash_everywhere(test) > 10
+    assert await crash_everywhere(test, sample=sample) >= (sample or 11)
 
 
 async def test_runs_and_clients_share_one_queue(fleet):
@@ -199,7 +202,7 @@ async def test_readers_share_it_and_a_writer_waits_for_them(fleet):
     assert await fleet.states(a, b, writer, late) == " ".join(["COMPLETED"] * 4)
 
 
-@pytest.mark.parametrize("branches", [3, 20])
+@sampled(pytest.mark.parametrize("branches", [3, 20]), both_fleets)
 async def test_the_branches_of_one_run_exclude_each_other(fleet, branches):
     async def body(ctx):
         await asyncio.gather(*[add(ctx) for _ in range(branches)])
@@ -560,8 +563,7 @@ async def test_a_run_takes_its_lock_again_if_it_has_had_no_other_holder(fleet, l
     assert (await fleet.states(handle), world.log) == ("COMPLETED", ["read", "write"])
 
 
-@losses
-@both_kinds
+@sampled(losses, both_kinds, both_fleets)
 async def test_after_another_holder_it_parks_until_the_block_is_run_again(fleet, lose, body):
     handle = await fleet.start(task := fleet.task(body), True)
     resume = await lose(fleet, handle)
@@ -796,7 +798,7 @@ async def test_a_block_inside_another_of_the_same_lock_is_a_deadlock(fleet, shar
     assert "which it holds itself" in await fleet.why(await fleet.start(fleet.task(body)))
 
 
-@pytest.mark.parametrize("children", [1, 20])
+@sampled(pytest.mark.parametrize("children", [1, 20]), both_fleets)
 async def test_a_child_that_waits_for_the_lock_of_its_parent_fails(fleet, children):
     child = fleet.task(add, name="child")
 

@@ -12,7 +12,8 @@ import pytest
 
 from agentnode import Agent, Context, FileSnapshot, Retry, TaskContext
 from coord.testing import crash_everywhere
-from tests.support.workspaces import Fleet, append, append_slowly, contents, world
+from tests.support.cross_products import sampled
+from tests.support.workspaces import Fleet, append, append_slowly, both_fleets, contents, world
 
 
 async def in_coroutine(ctx, waits=True):
@@ -39,7 +40,7 @@ both_kinds = pytest.mark.parametrize("body", [in_coroutine, in_thread])
 FINAL = {"a": "13", "dir/b": "2"}
 
 
-@both_kinds
+@sampled(both_kinds, both_fleets)
 async def test_files_follow_a_run_to_another_disk(fleet, body, disk, monkeypatch):
     handle = await fleet.start(body)
     assert not list(disk.iterdir())
@@ -49,17 +50,17 @@ async def test_files_follow_a_run_to_another_disk(fleet, body, disk, monkeypatch
     assert world.ran == ["1", "2", "3"]
 
 
-@both_kinds
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_crash_at_any_point_leaves_the_same_files(body, strict, disk):
+@sampled(both_kinds, pytest.mark.parametrize("strict", [True, False]))
+@pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_crash_at_any_point_leaves_the_same_files(body, strict, disk, sample):
     async def scenario(cluster):
         fleet = Fleet(cluster, strict)
         assert await fleet.result(await fleet.start(fleet.task(body, attempts=9), False)) == FINAL
 
-    assert await crash_everywhere(scenario) > 10
+    assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
-@both_kinds
+@sampled(both_kinds, both_fleets)
 async def test_a_repeated_step_does_not_find_what_it_wrote(fleet, body):
     world.outages["3"] = 2
     assert await fleet.result(await fleet.start(body, False)) == FINAL

@@ -16,7 +16,8 @@ from agentnode.replay.lease_paths import new_lease_path
 from agentnode.workspace.disk import LeaseDirectory, remove_own
 from coord.client import CoordError
 from coord.client.files.stored import TaskBlobs
-from tests.support.workspaces import append, contents, world
+from tests.support.cross_products import sampled
+from tests.support.workspaces import append, both_fleets, contents, world
 
 
 @pytest.mark.parametrize(
@@ -44,7 +45,7 @@ from tests.support.workspaces import append, contents, world
         "argument",
     ],
 )
-@pytest.mark.parametrize("has_later_step", [True, False])
+@sampled(pytest.mark.parametrize("has_later_step", [True, False]), both_fleets)
 async def test_using_a_file_outside_a_step_names_it(fleet, use, has_later_step):
     async def body(ctx):
         async with ctx.workspace() as root:
@@ -118,16 +119,19 @@ async def test_a_child_may_get_output_that_mentions_the_workspace(fleet):
     assert await fleet.result(await fleet.start(body)) == "read"
 
 
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [
-        ({"name": ""}, "name of a workspace"),
-        ({"name": 7}, "name of a workspace"),
-        ({"name": "x" * 151}, "name of a workspace"),
-        ({"ignore": None}, "list of patterns"),
-        ({"ignore": ["!keep"]}, "!keep"),
-        ({"setup": "make"}, "setup must be a function"),
-    ],
+@sampled(
+    pytest.mark.parametrize(
+        ("options", "message"),
+        [
+            ({"name": ""}, "name of a workspace"),
+            ({"name": 7}, "name of a workspace"),
+            ({"name": "x" * 151}, "name of a workspace"),
+            ({"ignore": None}, "list of patterns"),
+            ({"ignore": ["!keep"]}, "!keep"),
+            ({"setup": "make"}, "setup must be a function"),
+        ],
+    ),
+    both_fleets,
 )
 async def test_a_wrong_argument_is_not_retried(fleet, options, message):
     async def body(ctx):
@@ -258,7 +262,12 @@ def installing(folder, **options):
     return body
 
 
-@pytest.mark.parametrize(("folder", "ignore"), [(".venv", ...), ("ui/node_modules", [..., "*.o"])])
+@sampled(
+    pytest.mark.parametrize(
+        ("folder", "ignore"), [(".venv", ...), ("ui/node_modules", [..., "*.o"])]
+    ),
+    both_fleets,
+)
 async def test_dependencies_without_a_setup_stop_the_run_until_it_has_one(fleet, folder, ignore):
     handle = await fleet.start(installing(folder, ignore=ignore))
     for _ in range(2):
@@ -279,7 +288,10 @@ async def test_dependencies_without_a_setup_stop_the_run_until_it_has_one(fleet,
     assert world.ran.count("1") == 1
 
 
-@pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache", "shop.egg-info"])
+@sampled(
+    pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache", "shop.egg-info"]),
+    both_fleets,
+)
 async def test_a_cache_needs_no_setup(fleet, folder):
     assert await fleet.result(await fleet.start(installing(folder))) == {"lock": "1"}
 

@@ -12,8 +12,9 @@ from coord.client.runs.files import encode_recording
 from coord.client.runs.recordings import read_recording
 from coord.testing import crash_everywhere, explore, replay
 from coord.testing.exploring.faults import Kind
+from tests.support.cross_products import sampled
 from tests.support.offline import checked, verdicts
-from tests.support.workspaces import append, append_slowly, contents, world
+from tests.support.workspaces import append, append_slowly, both_fleets, contents, world
 
 
 def locate(root: Path, name: str) -> str:
@@ -53,7 +54,7 @@ async def replayed(client, agent, task_id):
     return await commands._replay(agent.registry, await read_recording(client, task_id), client)
 
 
-@pytest.mark.parametrize("name", [None, "chat"])
+@sampled(pytest.mark.parametrize("name", [None, "chat"]), both_fleets)
 async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, monkeypatch):
     client = fleet.cluster.client
     fleet.agent, parent = application(fleet.strict)

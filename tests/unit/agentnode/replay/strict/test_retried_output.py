@@ -14,6 +14,7 @@ from agentnode import (
     TaskFailedError,
     current_context,
 )
+from tests.support.cross_products import sampled
 
 QUICKLY = Retry(3, backoff_initial_ms=1)
 tries, others = [], []
@@ -67,11 +68,13 @@ async def inside_a_step(ctx: Context) -> str:
     return await ctx.step(outer)
 
 
-@pytest.mark.parametrize(
-    "handler",
-    [in_coroutine, in_thread, beside_a_step, beside_an_effect, under_a_timeout, inside_a_step],
+@sampled(
+    pytest.mark.parametrize(
+        "handler",
+        [in_coroutine, in_thread, beside_a_step, beside_an_effect, under_a_timeout, inside_a_step],
+    ),
+    pytest.mark.parametrize(("strict", "durable"), [(True, True), (True, False), (False, True)]),
 )
-@pytest.mark.parametrize(("strict", "durable"), [(True, True), (True, False), (False, True)])
 async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, strict, durable):
     tries.clear()
     others.clear()

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, RetryLater, hours
+from tests.support.cross_products import sampled
 from tests.support.strict import act, charge, slowly, world
 
 both_rules = pytest.mark.parametrize("strict", [False, True])
@@ -28,9 +29,11 @@ def blocking_checkout(ctx, retry):
         return ctx.once(act, "gave up", key="undo")
 
 
-@both_rules
-@pytest.mark.parametrize("handler", [checkout, blocking_checkout])
-@pytest.mark.parametrize(("failures", "result"), [(3, "charged"), (9, "gave up")])
+@sampled(
+    both_rules,
+    pytest.mark.parametrize("handler", [checkout, blocking_checkout]),
+    pytest.mark.parametrize(("failures", "result"), [(3, "charged"), (9, "gave up")]),
+)
 async def test_the_count_and_the_key_survive_and_no_worker_is_held(
     app, strict, handler, failures, result
 ):
