@@ -12,10 +12,8 @@ import hashlib
 import inspect
 import re
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from math import inf
 from pathlib import PurePath
-from types import CodeType
 from typing import Final
 
 from agentnode.base.declarations import Declaration
@@ -232,20 +230,13 @@ def _definition(handler: Handler) -> str:
     directory, and whether the file is run or imported."""
     try:
         function = inspect.unwrap(handler.function)
-        scope, source = function.__globals__, _source(function.__code__, id(function.__code__))
+        scope, source = function.__globals__, inspect.getsource(function)
         module = scope.get("__package__"), PurePath(scope["__file__"]).stem
         place = f"{'.'.join(filter(None, module))}:{function.__name__}"
     except Exception:  # the file may have been replaced since it was imported
         return ""
     text = "".join(source.split()).encode(errors="replace")
     return f"{ascii(place)[1:-1][:_MAX_PLACE_CHARS]}@{_hash(text)[:8]}"
-
-
-@lru_cache(1_000)
-def _source(code: CodeType, _identity: int) -> str:
-    """A test starts many workers for the same handlers. The identity is part of the cache's key,
-    because code from different files or versions of a file can compare equal."""
-    return inspect.getsource(code)
 
 
 def _declaration(handler: Handler) -> Declaration:
