@@ -25,6 +25,7 @@ from agentnode.releases.preview import Fallbacks
 from agentnode.replay.lease_paths import portable
 from agentnode.replay.strict.rules.state import STRICT_LEVEL
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
+from coord.client.journal_types import CHANGED_REASON, LOST_LOCK
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager
 from coord.client.runs.recordings import (
@@ -220,6 +221,10 @@ class Check:
         runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
+        elif (reason := info.parked.removeprefix(CHANGED_REASON)).startswith(LOST_LOCK):
+            found = Preview("parked", reason)  # no code or release can continue it
+            if self.keep:
+                self.report.excluded[info.task_id] = reason
         elif info.claim.is_bound:
             found = await self._with_release(info, Preview("parked", _BOUND))
         elif runs is self.report:
@@ -261,6 +266,8 @@ class Check:
             cause = f"{found.cause}. Its release {info.release} cannot continue it: {problem}"
             return found._replace(cause=cause)
         self.report.excluded.pop(info.task_id, None)
+        if found.doubt:
+            return Preview("undecided", found.doubt)
         return Preview("behind", found.cause.partition(". ")[0])
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:

@@ -21,11 +21,13 @@ Verdict = Literal["continue", "behind", "parked", "failed", "unhandled", "undeci
 
 class Preview(NamedTuple):
     """A verdict, and its cause unless the run continues. `note` is what a worker would record if it
-    parked the run for a change of its calls."""
+    parked the run for a change of its calls. `doubt` is why even unchanged code may park it.
+    """
 
     verdict: Verdict
     cause: str = ""
     note: dict[str, Any] | None = None
+    doubt: str = ""
 
 
 async def preview(
@@ -37,16 +39,13 @@ async def preview(
     if handler is None:
         return Preview("unhandled", no_handler(claim.type))
     made = await attempt(handler, recording, client, previews=True, timeout_s=timeout_s)
-    found, run = _judged(made), made.run
+    found, run, doubt = _judged(made), made.run, _lost_lock(recording)
     if found.verdict in ("continue", "undecided") and (conflict := await conflict_in(run, client)):
         run.note_change(str(conflict), conflict.entry)
-        return Preview("parked", str(conflict), run.note_of())
-    if found.verdict == "continue" and (name := _lost_lock(recording)):
-        cause = (
-            f"it no longer holds lock {name!r}, and is parked if another holder has had it since"
-        )
-        return Preview("undecided", cause)
-    return found
+        return Preview("parked", str(conflict), run.note_of(), doubt)
+    if found.verdict == "continue" and doubt:
+        return Preview("undecided", doubt)
+    return found._replace(doubt=doubt)
 
 
 def _lost_lock(recording: Recording) -> str:
@@ -54,7 +53,10 @@ def _lost_lock(recording: Recording) -> str:
     left = recording.claim.handover
     held = dict(left.locks) if left else {}
     blocks = open_blocks(recording.journal)
-    return next((name for block, name in blocks.items() if block not in held), "")
+    name = next((name for block, name in blocks.items() if block not in held), "")
+    return name and (
+        f"it no longer holds lock {name!r}, and is parked if another holder has had it since"
+    )
 
 
 def no_handler(task_type: str) -> str:

@@ -119,6 +119,7 @@ class Locks:
         self._open: dict[Block, None] = {}
         self._acting: set[object] = set()
         self._deferred: list[Block] = []
+        self._unwound: list[Block] = []  # those that were open when the run stopped
         self._ending: set[Block] = set()  # between `end` and `release`
         self._busy_since_s = math.inf  # the first try to suspend since a call began
         self._releasing: set[asyncio.Task[None]] = set()
@@ -159,6 +160,8 @@ class Locks:
         block.has_ended.set()
         block.is_left_by_task = block.task is _current_task()
         self._ending.add(block)
+        if self._run.is_suspended:
+            self._unwound.append(block)
         self._open.pop(block, None)
         _around.set(tuple(one for one in _around.get() if one is not block))
 
@@ -199,8 +202,7 @@ class Locks:
         pool's thread waits to see whether the handler's thread is only replaying such a block."""
         released = self._run.history.unlocked
         for block in [*self._open]:
-            is_held = block.number in self.tokens or not block.is_entered
-            if not is_held and block.number not in released:
+            if self._is_lost(block):
                 return block
         for block in self._around():
             is_own = block in _around.get() or block.thread == threading.get_ident()
@@ -209,6 +211,29 @@ class Locks:
             if is_own or not block.has_ended.wait(_REPLAY_S):
                 return block
         return None
+
+    def _is_lost(self, block: Block) -> bool:
+        is_held = block.number in self.tokens or not block.is_entered
+        return not is_held and block.number not in self._run.history.unlocked
+
+    def lost_before(self, position: int) -> tuple[str, JournalEntry] | None:
+        """Return the reason and the request of the first block in which the run has stopped without
+        its lock, if it began before a position. A dry run cannot tell, because the next claim may
+        get the lock back."""
+        blocks = filter(self._is_lost, [*self._unwound, *self._open])
+        for block in sorted(blocks, key=lambda one: one.number):
+            request = block.request
+            if request and request.number < position and self._run.services.hold is None:
+                return self._reason(block, request), request
+        return None
+
+    def _reason(self, block: Block, request: JournalEntry) -> str:
+        return (_LOST + (_RERUN if self._run.parks_on_change else _FORK)).format(
+            name=block.name,
+            entry=request.number,
+            before=request.number - 1,
+            task=self._run.held.claim.task_id,
+        )
 
     @contextlib.contextmanager
     def acting(self) -> Iterator[None]:
@@ -236,13 +261,7 @@ class Locks:
         """Park the run, or release the locks that have waited for its next call. A branch that was
         started inside such a block still needs its lock."""
         if obstacle is not None and (request := obstacle.request) is not None:
-            reason = (_LOST + (_RERUN if self._run.parks_on_change else _FORK)).format(
-                name=obstacle.name,
-                entry=request.number,
-                before=request.number - 1,
-                task=self._run.held.claim.task_id,
-            )
-            await self._run.refuse(origin, reason, request)
+            await self._run.refuse(origin, self._reason(obstacle, request), request)
         if self._run.error is None:
             self.release_deferred([one for one in _around.get() if one.is_left_by_task])
         await self.released()

@@ -13,7 +13,7 @@ from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.cli.tasks.views import state_name
 from coord.client import CoordError, RunChange, TaskState
-from coord.client.diagnosis.failures import failed_parent_notice
+from coord.client.diagnosis.failures import failed_parent_notice, lost_lock_notice
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
@@ -54,6 +54,8 @@ async def retry(
         return
     if change is not None and has_commitments(change) and not yes:
         bulk.confirm(cli, f"Retry {task_id} from entry {entry}")
+    async with cli.client() as client:
+        lost_lock = await lost_lock_notice(client, task_id) if change is None else ""
     state = await _send(cli, task_id, change)
     if cli.out.is_json:
         cli.out.json({"task_id": task_id, "state": state_name(state), **details})
@@ -67,7 +69,7 @@ async def retry(
         note("its mailbox agent would repeat its effects: see `coord mailbox dead-letters`")
     else:
         async with cli.client() as client:
-            if notice := await failed_parent_notice(client, task_id):
+            for notice in filter(None, [lost_lock, await failed_parent_notice(client, task_id)]):
                 note(notice)
 
 

@@ -223,6 +223,17 @@ async def test_the_advice_names_a_rerun_once_the_lock_has_had_another_holder(clu
     assert "HOLDS_LOCK" in (await cluster.client.tasks.explain(holder.task_id)).reasons
 
 
+@pytest.mark.parametrize("is_taken", [False, True])
+async def test_retry_warns_once_the_lock_has_had_another_holder(cluster, capsys, is_taken):
+    agent, hold, _ = app()
+    cluster.work(agent)
+    await (holder := await start(cluster, hold, ["a"])).cancel()
+    if is_taken:
+        await start(cluster, hold, ["a"])
+    await Shell(cluster.client.endpoints).run(f"coord task retry {holder.task_id}")
+    assert (f"`coord task resolve {holder.task_id} --rerun`" in capsys.readouterr().err) == is_taken
+
+
 async def test_the_summary_of_a_deadlock_ends_with_the_cycle(cluster):
     agent = Agent(strict=True)
 

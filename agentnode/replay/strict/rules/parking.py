@@ -28,7 +28,7 @@ from agentnode.replay.strict.records import (
     is_follow_up,
 )
 from agentnode.replay.strict.rules.state import RunState
-from coord.client.journal_types import PARKED_KEY
+from coord.client.journal_types import PARKED_KEY, SKIPPED_DECISION
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _STALL: Final = (
@@ -127,10 +127,23 @@ class ParkingRules(RunState):
         may_begin = bool(self._repeating) and is_at_top and not has_children
         return self._revocations.in_place_of_parking(past, may_begin=may_begin)
 
+    def _prefer_lost_lock(self) -> None:
+        """Report a lost lock in place of a difference inside its block. Resolving the difference
+        would only park the run again, whereas a rerun of the block resolves both. A skipped
+        decision is never hidden, because a rerun could then pass a rejection unnoticed."""
+        change = self.change
+        if self.locks is None or change is None or change.first is None:
+            return
+        lost = self.locks.lost_before(change.first.number or change.first.position)
+        if lost is not None and SKIPPED_DECISION not in change.reason:
+            self.change = None
+            self.note_change(*lost)
+
     async def _parking(self, outcome: Outcome) -> Unhandled | None:
         if (trial := self._revocation()) is not None:
             await self._write(self.gate.remark(Remark.REVOKED, trial))
             return Unhandled("the retry does not reach the run's records", delay_ms=1)
+        self._prefer_lost_lock()
         if (note := self.note_of()) is not None:
             key = f"{PARKED_KEY}{self.held.claim.fencing_token}"
             claim = self.held.claim  # with a usable release, the run does not park yet

@@ -12,6 +12,7 @@ from coord.client import InvalidArgumentError, TaskSpec
 from coord.client.deployment_types import RELEASE_LABEL, STAYS_REASON
 from coord.core.invariants import check_state
 from tests.support.offline import checked, verdicts
+from tests.support.pages import Shell
 from tests.support.releases import KEY, Keeper, release_of
 
 ledger: list[str] = []
@@ -478,3 +479,70 @@ async def test_many_releases_take_turns_in_a_few_processes(site, count):
         f"sent prompt {n}" for n in range(count)
     ]
     assert max(peaks) == MAX_PROCESSES
+
+
+def locking(prompt, *, before="plan", strict=True):
+    agent = Agent(strict=strict)
+
+    @agent.task(retention_ms=days(1))
+    async def reply(ctx: Context) -> str:
+        await ctx.step(str, before)
+        async with ctx.lock("repo"):
+            await ctx.step(note, "clone")
+            await ctx.step(note, prompt)
+            await ctx.wait("go")
+            return await ctx.step(sent, prompt)
+
+    return agent
+
+
+async def locked_out(site):
+    """Return a cancelled run whose lock has had another holder since."""
+    task = await site.start()
+    await site.client.tasks.cancel(task)
+    assert await site.go(await site.start()) == "sent brief"
+    ledger.clear()
+    return task
+
+
+@pytest.mark.parametrize("strict", [True, False])
+async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block(site, strict):
+    await site.deploy(locking("brief", strict=strict))
+    task, run = await locked_out(site), Shell(site.client.endpoints).run
+    await site.client.tasks.retry(task)
+    assert "no longer holds lock" in await site.go(task)
+
+    await site.deploy(new := locking("warm", strict=strict))
+    report = await checked(site.client, new)
+    assert (report.counts, report.is_safe) == ({"parked": 1}, False)
+    report = await checked(site.client, new, keep=True)
+    assert "--keep does not help" in report.excluded[task]
+    summary = (await site.client.tasks.explain(task)).summary
+    assert summary.startswith(f"Task {task}: it is parked because the run no longer holds lock")
+    assert not any(one in summary for one in ("argument", "setting", "rollback"))
+
+    await run(f"coord task resolve {task} --rerun --yes")
+    await site.wait()
+    assert await site.go(task) == "sent warm"
+    assert ledger == ["clone", "warm", "sent warm"]
+
+
+async def test_a_release_that_stops_at_a_lost_lock_blames_no_setting(site):
+    await site.deploy(locking("brief"))
+    task = await locked_out(site)
+    await site.deploy(locking("brief", before="think"))
+    await site.client.tasks.retry(task)
+    assert "cannot continue it: the run no longer holds lock 'repo'" in await site.go(task)
+
+    await Shell(site.client.endpoints).run(f"coord task resolve {task} --rerun --yes")
+    await site.wait()
+    assert await site.go(task) == "sent brief"
+    assert ledger == ["clone", "brief", "sent brief"]
+
+
+async def test_a_check_does_not_promise_a_release_to_a_run_without_its_lock(site):
+    await site.deploy(locking("brief"))
+    task = await locked_out(site)
+    await site.workers.stop()
+    await site.client.tasks.retry(task)
+    assert await verdicts(site.client, locking("warm")) == {"undecided": 1}
