@@ -80,6 +80,8 @@ class HeldTask:
     unsignalled: Unchanged | None = None
     # The handler can have noticed a cancellation, so what it returns may be a reaction to that.
     sees_cancellation = False
+    # The handler's own code has ended. Its runner may still be waiting for writes to the cluster.
+    has_handler_ended = False
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim

@@ -276,6 +276,7 @@ async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) 
 
 
 async def _finish(run: Run, outcome: Outcome) -> Outcome:
+    run.held.has_handler_ended = True
     outcome = await run.finish(outcome)
     may_lose = run.has_received or run.unsent or isinstance(outcome, Restarted)
     return await settle_messages(run, outcome) if may_lose else outcome

@@ -70,6 +70,7 @@ from coord.common.tracing.active import active_tracer
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
 _DECLARE_S = 3.0
+_LAST_WRITES_S = 60.0  # effects are reported for 30 s after the loss of a lease
 _UNTRACED = nullcontext()
 _T = TypeVar("_T")
 
@@ -390,13 +391,14 @@ class Worker:
 
     async def _wait_for_stuck(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> None:
         """Wait for a handler that ignores its cancellation. It keeps its slot, and everybody can
-        see that."""
-        claim = held.claim
-        self._log.warning(
-            "handler ignores its cancellation and keeps its slot",
-            **held.log_fields,
-            type=claim.type,
-        )
+        see that. One that has ended is not stuck while its last writes wait out an outage."""
+        claim, event = held.claim, "handler ignores its cancellation and keeps its slot"
+        if held.has_handler_ended:
+            await asyncio.wait({handler}, timeout=_LAST_WRITES_S)
+            if handler.done():
+                return
+            event = "handler has ended, but its cleanup has not finished and keeps its slot"
+        self._log.warning(event, **held.log_fields, type=claim.type)
         self._stuck[held.key] = claim.task_id
         self._stuck_changed()
         try:

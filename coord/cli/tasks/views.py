@@ -79,6 +79,11 @@ def _workflow_json(task: Task) -> dict[str, Any]:
     return {"workflow_id": task.workflow_id, "node": task.node, **bytes_json("input", task.input)}
 
 
+def _attempts_used(task: Task) -> int:
+    """Lost leases and overloads do not count against `max_attempts`."""
+    return task.attempt - task.lost_leases - task.overloads
+
+
 def _cache_text(task: Task) -> str:
     if task.not_cached:
         return f"not cached: {task.not_cached}"
@@ -106,7 +111,7 @@ def task_facts(task: Task, locks: Iterable[str] = ()) -> dict[str, object]:
         "type": task.type,
         "state": state_name(task.state),
         "priority": task.priority,
-        "attempt": f"{task.attempt} of {task.max_attempts}",
+        "attempt": f"{_attempts_used(task)} of {task.max_attempts}",
         "parked": task.parked,
         "release": task.release,
         "cache": _cache_text(task),
@@ -186,7 +191,7 @@ def task_row(task: Task) -> tuple[object, ...]:
         task.type,
         state_name(task.state),
         task.priority,
-        f"{task.attempt}/{task.max_attempts}",
+        f"{_attempts_used(task)}/{task.max_attempts}",
         task.worker,
         moment(task.submitted_unix_ms),
         gist(f"parked: {task.parked}" if task.parked else task.last_error),
@@ -259,7 +264,7 @@ def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, ob
     }
     if task is not None:
         facts |= {
-            "attempts": f"{task.attempt} of {task.max_attempts}",
+            "attempts": f"{_attempts_used(task)} of {task.max_attempts}",
             "lost leases": task.lost_leases or "",
             "last error": Lines(task.last_error),
             "finished": moment(task.finished_unix_ms),

@@ -181,12 +181,12 @@ def dollars(usd: float | None) -> str:
 
 
 def price_text(cost: Cost) -> str:
-    """Return the price of several calls, and how many of them it leaves out."""
-    if not cost.unpriced_calls:
-        return dollars(cost.usd)
-    if cost.unpriced_calls == cost.calls:
-        return dollars(None)
-    return f"{dollars(cost.usd)} + {cost.unpriced_calls:,} unpriced"
+    """Return the price of several calls, and how many of them it leaves out, and why."""
+    unpriced = cost.unpriced_calls - cost.unknown_calls
+    if 0 < cost.calls == cost.unpriced_calls:
+        return dollars(None) if unpriced else "unknown"
+    kinds = (unpriced, "unpriced"), (cost.unknown_calls, "unknown")
+    return dollars(cost.usd) + "".join(f" + {count:,} {kind}" for count, kind in kinds if count)
 
 
 def unknown_text(cost: Cost) -> str:

@@ -104,7 +104,7 @@ def explain_task(
     if task.finished:
         found = _finished(state.level, task)
     elif task.state is TaskState.CLAIMED:
-        found = [_running(info, attempts_allowed(state.level, task))]
+        found = [_running(state.level, task, info)]
     elif task.state is TaskState.SUSPENDED:
         found = [_parked(info) if task.parked else _suspended(info, watched)]
     else:
@@ -119,7 +119,8 @@ def explain_task(
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
-    found += locks.of(task, signals) + _uncounted(task) + _blocking(task) + _release(state, task)
+    found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
+    found += _release(state, task, workers)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
@@ -193,15 +194,18 @@ def _blocking(task: Task) -> list[tuple[str, str]]:
     return [("BLOCKS_KEY", f"it blocks ordered key {key!a} until it is retried or cancelled")]
 
 
-def _release(state: State, task: Task) -> list[tuple[str, str]]:
+def _release(state: State, task: Task, workers: list[int]) -> list[tuple[str, str]]:
     if not task.release or task.state is TaskState.COMPLETED:
         return []
-    if (task.queue[0], task.release) in state.task_tables.releases.retired:
+    releases = state.task_tables.releases
+    if (task.queue[0], task.release) in releases.retired:
         return [
             ("RELEASE", f"its release {task.release} is retired, so it needs newer code to fit")
         ]
     if task.is_behind or task.is_bound:
         return [("RELEASE", f"it continues on its earlier release {task.release}")]
+    if all(releases.of_session(one) in ("", task.release) for one in workers):
+        return [("RELEASE", "")]  # no worker has another release to fall back from
     return [("RELEASE", f"it falls back on release {task.release} if newer code does not fit")]
 
 
@@ -245,10 +249,8 @@ def _finished(level: int, task: Task) -> list[tuple[str, str]]:
 
 
 def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
-    most = attempts_allowed(level, task)
-    lost = f", {task.lost_leases} with a lost lease" if task.lost_leases else ""
-    met = f", {task.overloads} ended by overload" if task.overloads else ""
-    tried = f"{task.attempt} of {most} attempts used{lost}{met}"
+    used, remark = _attempts(level, task)
+    tried = f"{used} attempts used, {remark}" if remark else f"{used} attempts used"
     last = f"last error: {error}" if error else "no error reported"
     if is_start_timeout(task):
         return "NOT_STARTED", f"{error} after it became ready; {tried}"
@@ -258,16 +260,28 @@ def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
         return "LOST_LEASES", (
             f"it lost {counted(task.lost_leases, 'lease')}, the maximum allowed ({tried}); {last}"
         )
-    if task.attempt >= most:
+    if task.attempt >= attempts_allowed(level, task):
         return "ATTEMPTS_USED", f"it ran out of attempts ({tried}); {last}"
     return "PERMANENT_ERROR", f"its worker reported a non-retryable error ({tried}); {last}"
 
 
-def _running(info: TaskInfo, most: int) -> tuple[str, str]:
+def _attempts(level: int, task: Task) -> tuple[str, str]:
+    """Return the attempts that count against `max_attempts`, as in "2 of 3", and a remark about
+    those that ended with a lost lease or an overload."""
+    most = task.options.max_attempts
+    free = attempts_allowed(level, task) - most
+    kinds = (task.lost_leases, "with a lost lease"), (task.overloads, "ended by overload")
+    remark = " and ".join(f"{count} {kind}" for count, kind in kinds if count)
+    return f"{task.attempt - free} of {most}", f"not counting {remark}" if free else remark
+
+
+def _running(level: int, task: Task, info: TaskInfo) -> tuple[str, str]:
     who = info.worker or f"session {info.session_id}"
+    used, remark = _attempts(level, task)
+    attempt = f"{used} ({remark})" if remark else used
     return (
         "RUNNING",
-        f"attempt {info.attempt} of {most} is running on {who}, and its lease expires in "
+        f"attempt {attempt} is running on {who}, and its lease expires in "
         f"{duration_text(info.lease_remaining_ms)}",
     )
 

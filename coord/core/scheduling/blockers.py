@@ -240,16 +240,28 @@ def _held_by_slots(one: Obstructed, holders: Sequence[str]) -> Blocker:
 
 def _held_by_budget(one: Obstructed) -> Blocker:
     name, opens_in_ms = one.limit.name[1], one.obstacle.opens_in_ms
-    why = f"{_said(one)} has less than {one.cost} of its budget left"
-    if one.key is not None and one.limit.budget is not None:
-        why += f", out of {one.limit.budget.amount}"
-    why += f" (running tasks have reserved {one.in_use})" if one.in_use else ""
     later = (
         ""
         if opens_in_ms is None
         else f", or its next period starts in {duration_text(opens_in_ms)}"
     )
-    return Blocker(BUDGET, name, "BUDGET", why, f"the budget is raised{later}")
+    return Blocker(BUDGET, name, "BUDGET", _shortage(one), f"the budget is raised{later}")
+
+
+def _shortage(one: Obstructed) -> str:
+    """Return why a budget has too little left for a task."""
+    budget = one.limit.budget
+    # With reservations in the way, `spent` may belong to a period that has ended.
+    if budget is not None and budget.spent >= budget.amount and not one.in_use:
+        option = f"--key {one.key[2]!a} --budget" if one.key and one.key[2] else "--amount"
+        return (
+            f"{_said(one)} has spent its budget of {budget.amount}"
+            f" (raise it with `coord limit set {one.limit.name[1]!a} {option} N`)"
+        )
+    why = f"{_said(one)} has less than {one.cost} of its budget left"
+    if one.key is not None and budget is not None:
+        why += f", out of {budget.amount}"
+    return f"{why} (running tasks have reserved {one.in_use})" if one.in_use else why
 
 
 def _held_for_a_while(one: Obstructed) -> Blocker:

@@ -147,7 +147,7 @@ async def test_a_loop_waits_without_a_worker_and_without_polling(strict):
         run = await loop.submit()
         assert await states(cluster, [run]) == {TaskState.READY: 1}
         assert (
-            "'tokens' has less than 1 of its budget"
+            "'tokens' has spent its budget of 1000"
             in (await client.tasks.explain(run.task_id)).summary
         )
         before = await client.tasks.get(run.task_id)

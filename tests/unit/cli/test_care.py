@@ -150,7 +150,7 @@ def test_explain_says_why_a_task_is_dead_and_what_to_do(cli: Cli) -> None:
         ),
         "journal.read": [],
         "tasks.get": make_task(
-            state=TaskState.DEAD, attempt=3, lost_leases=1, last_error="Boom: x\n  File y"
+            state=TaskState.DEAD, attempt=4, lost_leases=1, last_error="Boom: x\n  File y"
         ),
     }
     said = cli("task", "explain", "t1").out
@@ -158,7 +158,7 @@ def test_explain_says_why_a_task_is_dead_and_what_to_do(cli: Cli) -> None:
         assert words in said
     assert "coord task redrive q" in said
     found = cli("task", "explain", "t1", "-o", "json").json
-    assert (found["attempt"], found["max_attempts"], found["lost_leases"]) == (3, 3, 1)
+    assert (found["attempt"], found["max_attempts"], found["lost_leases"]) == (4, 3, 1)
     assert found["last_error"] == "Boom: x\n  File y"
 
 

@@ -180,7 +180,7 @@ async def test_a_waiter_names_its_lock_and_what_blocks_the_holder(cluster):
     holder, waiter = await start(cluster, spend), await start(cluster, hold, ["a"])
     await cluster.advance(10)
     summary = (await cluster.client.tasks.explain(waiter.task_id)).summary
-    assert f"task {holder.task_id}, which is blocked: limit 'tokens' has less than 1" in summary
+    assert f"task {holder.task_id}, which is blocked: limit 'tokens' has spent its" in summary
     run = Shell(cluster.client.endpoints).run
     assert re.search(r"waits for:? +lock a\n", await run(f"coord task get {waiter.task_id}"))
     said = await run(f"coord task get {waiter.task_id} --stale")

@@ -74,6 +74,7 @@ def price_of(calls: Sequence[ModelCall]) -> str:
     """Return the price of some calls; empty if there are none."""
     prices = [call.usd for call in calls if call.usd is not None]
     cost = Cost(len(calls), len(calls) - len(prices), nano_usd=round(sum(prices) * 10**9))
+    cost = cost._replace(unknown_calls=sum(call.unknown for call in calls))
     return price_text(cost) if calls else ""
 
 

@@ -1,0 +1,95 @@
+"""What logs, commands and pages say about outages, attempts, budgets, releases and costs."""
+
+import asyncio
+import json
+import re
+
+from structlog.testing import capture_logs
+
+from agentnode import Agent, Context
+from coord.client import Budget, Client
+from coord.client.history.costs import Cost, price_text
+from tests.support.dashboard import dashboard
+from tests.support.pages import Shell
+
+
+async def test_a_handler_that_has_ended_during_an_outage_is_not_stuck(cluster):
+    agent, ended = Agent(), []
+
+    @agent.task()
+    async def edit(ctx: Context) -> None:
+        try:
+            async with ctx.workspace():
+                await ctx.step(asyncio.sleep, 3)
+        finally:
+            ended.append(ctx.attempt)
+
+    cluster.work(agent, lease_ttl_ms=5_000)
+    handle = await edit.submit()
+    await cluster.advance(1)
+    with capture_logs() as logs:
+        await cluster.lose_leader(20)
+        await cluster.advance(120)
+    await handle.result()
+    events = [line["event"] for line in logs]
+    assert (ended, "task dropped" in events) == ([1, 2], True)
+    assert [one for one in events if "keeps its slot" in one] == []
+
+
+async def test_a_lost_lease_uses_no_attempt_anywhere() -> None:
+    async with dashboard() as user:
+        client = user.cluster.client
+        run = Shell(client.endpoints).run
+        task_id = (await client.tasks.submit("q", b"", max_attempts=1)).task_id
+        await client.tasks.claim(["q"], lease_ttl_ms=1_000)
+        await user.cluster.advance(5)
+        (claim,) = await client.tasks.claim(["q"])
+        said = (await client.tasks.explain(task_id)).summary
+        assert "attempt 1 of 1 (not counting 1 with a lost lease) is running" in said
+        await client.tasks.fail(claim, "boom")
+
+        said = " ".join((await run(f"coord task explain {task_id}")).split())
+        assert "1 of 1 attempts used, not counting 1 with a lost lease" in said
+        assert re.search("attempts:? 1 of 1", said)
+        assert re.search("attempt:? +1 of 1", await run(f"coord task get {task_id}"))
+        assert " 1/1 " in await run("coord task list")
+        assert "1 of 1" in (await user.get("task", id=task_id)).text
+        found = json.loads(await run(f"coord task get {task_id} -o json"))
+        assert (found["attempt"], found["max_attempts"], found["lost_leases"]) == (2, 1, 1)
+
+
+async def test_a_spent_budget_names_the_command_that_raises_it(cluster):
+    client = cluster.client
+    for name, by, whose in ("all", "", ""), ("each", "tenant", " for tenant 'acme'"):
+        await client.limits.set(name, budget=Budget(10), by=by)
+        options = {"limits": {name: 10}, "labels": {"tenant": "acme"}}
+        await client.tasks.submit(name, b"", **options)
+        await client.tasks.complete(*await client.tasks.claim([name]))
+        waiting = await client.tasks.submit(name, b"", **options)
+        said = (await client.tasks.explain(waiting.task_id)).summary
+        assert f"limit '{name}'{whose} has spent its budget of 10" in said
+        await Shell(client.endpoints).run(said.split("`")[1].replace(" N", " 20"))
+        assert len(await client.tasks.claim([name])) == 1
+
+
+async def test_the_fallback_is_mentioned_only_after_a_deploy() -> None:
+    options = {"kind": "worker", "queues": ["q"]}
+    old, new = ({**options, "labels": {"coord/release": one * 16}} for one in "ab")
+    async with dashboard(), Client(**old) as worker:
+        task = await worker.tasks.submit("q", b"")
+        (claim,) = await worker.tasks.claim(["q"])
+        await worker.tasks.suspend(claim, "wait", ["go"])
+        before = await worker.tasks.explain(task.task_id)
+        async with Client(**new) as deployed:
+            await deployed.tasks.claim(["q"])
+            after = await worker.tasks.explain(task.task_id)
+    assert "release" not in before.summary
+    assert f"falls back on release {'a' * 16}" in after.summary
+    assert before.reasons == after.reasons == ("WAITING", "RELEASE")
+
+
+def test_an_unknown_call_is_not_also_unpriced() -> None:
+    cost = Cost(calls=3, unpriced_calls=1, unknown_calls=1, nano_usd=10**9)
+    assert price_text(cost) == "$1.00 + 1 unknown"
+    assert price_text(cost._replace(unpriced_calls=2)) == "$1.00 + 1 unpriced + 1 unknown"
+    assert price_text(Cost(calls=1, unpriced_calls=1, unknown_calls=1)) == "unknown"
