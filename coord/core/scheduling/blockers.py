@@ -253,15 +253,21 @@ def _shortage(one: Obstructed) -> str:
     budget = one.limit.budget
     # With reservations in the way, `spent` may belong to a period that has ended.
     if budget is not None and budget.spent >= budget.amount and not one.in_use:
-        option = f"--key {one.key[2]!a} --budget" if one.key and one.key[2] else "--amount"
+        key = one.key[2] if one.key else ""
+        option = f"--key {_argument(key, 'KEY')} --budget" if key else "--amount"
         return (
             f"{_said(one)} has spent its budget of {budget.amount}"
-            f" (raise it with `coord limit set {one.limit.name[1]!a} {option} N`)"
+            f" (raise it with `coord limit set {_argument(one.limit.name[1], 'NAME')} {option} N`)"
         )
     why = f"{_said(one)} has less than {one.cost} of its budget left"
     if one.key is not None and budget is not None:
         why += f", out of {budget.amount}"
     return f"{why} (running tasks have reserved {one.in_use})" if one.in_use else why
+
+
+def _argument(text: str, placeholder: str) -> str:
+    """Quote a name for a shell, or return the placeholder if it would need escapes."""
+    return f"'{text}'" if ascii(text) == f"'{text}'" and "`" not in text else placeholder
 
 
 def _held_for_a_while(one: Obstructed) -> Blocker:
