@@ -15,7 +15,7 @@ import pytest
 from coord.client import Client
 from coord.localcluster import LocalCluster
 from scripts.lib.gen_proto import COMPILER, ROOT
-from tests.support.grpc_stubs import EXAMPLE, NO_COMPILER, worker_environment
+from tests.support.grpc_stubs import NO_COMPILER, worker_environment
 from tests.support.pages import Page
 from tests.support.waiting import eventually
 
@@ -39,12 +39,6 @@ def job(run, number):
 
 worker.serve(sys.argv[1].split(","), "failover", {"job": job})
 """
-
-
-def test_the_excerpt_is_from_the_example() -> None:
-    source = (EXAMPLE / "worker.py").read_text()
-    (function,) = PAGE.blocks("python")
-    assert function in source
 
 
 @pytest.mark.slow

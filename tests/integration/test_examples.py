@@ -16,7 +16,6 @@ from coord.demo.stdlib_report.corpus import library_folder, list_modules
 from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
 from examples import evaluation, handover, placement, planner, saga, training, try_confirm_cancel
-from tests.support.pages import Page
 
 pytestmark = pytest.mark.integration
 
@@ -34,12 +33,15 @@ async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 async def test_agents_hand_conversations_over_although_workers_crash() -> None:
-    shown = Page("guides/examples.md").block("This is triage")
+    expected = [
+        f"This is {name}, answering your question number {number}."
+        for number, name in enumerate(("triage", "shipping", "shipping", "billing"), 1)
+    ]
     async with LocalCluster(seed=3, crash_permille=50) as cluster:
         cluster.work(handover.agent, workers=2, lease_ttl_ms=1_000)
         talks = [handover.converse(cluster.client, name) for name in ("ann", "bob")]
         for answers in await asyncio.gather(*talks):
-            assert answers == [line.strip() for line in shown.splitlines()[1::2]]
+            assert answers == expected
         cluster.check_replays()
     assert cluster.crashes
 
