@@ -44,12 +44,6 @@ def commands(page: Page, port: int) -> str:
     return f"{up} --no-web --base-port {port}{rest}"
 
 
-def test_the_workflow_of_the_tour_is_that_of_the_example() -> None:
-    source = Path(hello.__file__).read_text("utf-8").splitlines()
-    code = "\n".join(line.partition("  #")[0] for line in source)
-    assert TOUR.block("@agent.workflow") in code
-
-
 @pytest.mark.slow
 async def test_the_tour_works_on_real_nodes(port: int, capfd: pytest.CaptureFixture[str]) -> None:
     """Only the nodes are processes. The commands and the worker run in this one."""

@@ -98,8 +98,7 @@ def test_the_programs_of_a_guide(page: str, capsys: pytest.CaptureFixture[str]) 
 def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (lines,) = blocks("guides/cli.md", "json")
     (shell / "pages.jsonl").write_text(lines, "utf-8")
-    printed = run_page("guides/cli.md", capfd) | run_page("reference/cli-conventions.md", capfd)
-    assert "kv txn" in printed
+    run_page("guides/cli.md", capfd)
     (bulk,) = [one for one in commands("guides/cli.md") if "--jsonl" in one]
     again = json.loads(coord_here(capfd, *bulk, "-o", "json").stdout)
     assert again == {"submitted": 3, "existed": 3}

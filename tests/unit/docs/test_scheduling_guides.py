@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, Overloaded, gather
+from agentnode import Agent, Context, Overloaded, gather, key
 from coord.client import Budget
 from coord.testing import LocalCluster
 from tests.support.page_reader import Reader
@@ -34,7 +34,10 @@ def reader(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 async def test_routing(reader: Reader) -> None:
     printed = await reader.follow(ROUTING)
     assert "intro.png" in printed
-    assert "outro.png" in printed
+    assert "outro.png" in await reader.shell.run(
+        """coord task submit --queue media --type render --payload '"outro"' """
+        "--require 'version>=2.1' --refuse-infeasible --wait"
+    )
     task = await reader.modules["media.py"].thumbnail.submit("ada", "cat")
     assert await task.result() == "ada/cat"
     assert (await task.info()).spec.affinity_key == "ada"
@@ -48,8 +51,9 @@ async def test_limits(cluster: LocalCluster, reader: Reader) -> None:
     assert await (await guide.research.submit(["a", "b"])).result() == ["A", "B"]
 
     await client.limits.pause("per-user", key="ada")
-    ada, bob = await guide.chat.submit("ada", "hi"), await guide.chat.submit("bob", "hi")
-    assert await bob.result() == "HI"
+    translate = guide.translate.options(limits={"per-user": 1}, labels={"user": key("text")})
+    ada, bob = await translate.submit("ada"), await translate.submit("bob")
+    assert await bob.result() == "BOB"
     assert [one.kind for one in (await client.tasks.explain(ada.task_id)).blocked_by] == ["pause"]
 
 

@@ -42,9 +42,10 @@ async def test_a_failing_order_holds_up_only_its_customer(cluster: LocalCluster)
     await asyncio.wait([consumer])
 
 
-async def test_the_conversation_expires(cluster: LocalCluster) -> None:
-    guide, client = PAGE.module(), cluster.client
-    await guide.create_topics(client)
+async def test_only_the_idle_conversation_expires(cluster: LocalCluster) -> None:
+    client = cluster.client
+    await PAGE.module().create_buffer(client)
+    await client.topics.create("chat/7", expire_after_ms=3_600_000)
     await client.topics.publish("chat/7", "hello")
     await cluster.advance(3_601)
-    assert [one.name for one in await client.topics.list()] == ["events", "jobs"]
+    assert [one.name for one in await client.topics.list()] == ["jobs"]

@@ -10,7 +10,17 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, Node, Result, WorkflowHandle, wait_for
+from agentnode import (
+    Agent,
+    Context,
+    Node,
+    PermanentError,
+    Result,
+    Results,
+    WorkflowHandle,
+    each,
+    wait_for,
+)
 from agentnode.sdk.workflow import WorkflowOptions
 from coord.client import WorkflowFailedError
 from coord.testing import LocalCluster
@@ -20,7 +30,6 @@ from tests.support.pages import Page
 
 WORKFLOWS = Page("guides/workflows.md")
 BUILDER = Page("reference/workflow-files.md", "Build a definition in code")
-MAPS = Page("reference/workflow-functions.md", "Maps")
 DEPLOYING = Page("guides/deploying.md")
 API = Page("reference/workflow-functions.md")
 FAILURES = Page("guides/workflow-failures.md")
@@ -81,16 +90,18 @@ async def test_cleaning_up(cluster: LocalCluster, capsys: pytest.CaptureFixture[
     assert printed == ["refunded payment for books", "order-7 failed"]
 
 
-async def test_the_commands_work_in_order(reader: Reader) -> None:
+async def test_the_commands_work_in_order(cluster: LocalCluster, reader: Reader) -> None:
     printed = await reader.follow(WORKFLOWS)
     assert '"thanks for 5"' in printed
     assert await reader.modules["flows.py"].expense.handle("expense-7").result() == "paid 500"
 
     assert printed.count("raft: 20 pages, 2000 words") == 2  # from Python and from the file
     assert "paxos: 20 pages, 2000 words" in printed
-    assert (await reader.follow(BUILDER)).endswith("completed\n")
+    built, workflows = BUILDER.module().definition, cluster.client.workflows
+    await workflows.start(built, "zab", workflow_id="built")
+    assert await workflows.result("built") == b'"zab: 20 pages, 2000 words"'
     from_file = read_text(WORKFLOWS.block("# research.yaml"))
-    assert reader.modules["build.py"].definition.digest == from_file.digest
+    assert built.digest == from_file.digest
 
 
 async def test_loops_children_and_added_nodes(cluster: LocalCluster) -> None:
@@ -121,10 +132,26 @@ async def test_branches_and_timeouts(cluster: LocalCluster) -> None:
 
 
 async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> None:
-    guide, workflows = MAPS.module(), cluster.client.workflows
-    cluster.work(guide.agent)
-    assert [*await (await guide.totals.start(["ab", "abc"], [5, 10])).result()] == [7, 27]
-    partial = await (await guide.totals.start(["ab", "", "abc"], [5, 1, 10])).result()
+    agent, workflows = Agent(queue="shop", strict=True), cluster.client.workflows
+
+    @agent.task()
+    async def price(sku: str) -> int:
+        if not sku:
+            raise PermanentError("unknown product")
+        return len(sku)
+
+    @agent.task()
+    async def line_total(unit_price: int, quantity: int, discount: int) -> int:
+        return unit_price * quantity - discount
+
+    @agent.workflow()
+    def totals(skus: list[str], quantities: list[int]) -> Node[Results[int]]:
+        prices = price.map(each(skus), tolerate=0.5)
+        return line_total.map(prices.items, each(quantities), 3)
+
+    cluster.work(agent)
+    assert [*await (await totals.start(["ab", "abc"], [5, 10])).result()] == [7, 27]
+    partial = await (await totals.start(["ab", "", "abc"], [5, 1, 10])).result()
     assert (await partial.all(), await partial.missing()) == ([7, 27], [1])
     file = read_text(Page("reference/workflow-files.md").block("totals_file"))
     await workflows.start(file, {"skus": ["ab"], "quantities": [5]}, workflow_id="w")

@@ -367,7 +367,10 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     await client.queues.pause("other")
     ids = await submit(client, 3, "emails", labels={"customer": "acme"})
     await kill(client, 3, "Connection refused", "emails")
-    assert await shell.run(page.block("--dry-run")) == page.block("dry run at")
+    retry = page.block("bulk retry").splitlines()[0]
+    assert await shell.run(retry.replace("--yes", "--dry-run")) == (
+        "3 tasks to retry: t3, t4, t5\ndry run at revision 11: nothing was changed\n"
+    )
     assert await ids_in(client, TaskState.DEAD) == ids
     printed = await shell.run(page.block("--yes -o json"))
     assert "3 tasks retried\n" in printed
