@@ -84,7 +84,7 @@ def test_from_the_most_expensive_conversation_to_the_affected_runs(
     page = get(str(conversation.attrs["href"]))
     assert page.texts(".from-system p") == [guide.block("Answer briefly").strip()]
     (env["task"],) = re.findall(r"agentnode replay app.py (t\d+)", page.text)
-    replay, check = guide.block("agentnode replay"), guide.block("agentnode check")
+    replay, check = guide.block("agentnode replay"), "agentnode check examples/support/desk.py"
     run(replay)
     run(check)
 

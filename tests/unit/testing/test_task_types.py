@@ -9,7 +9,7 @@ import pytest
 from pydantic import StringConstraints
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Rate, key
+from agentnode import Agent, Concurrency, Rate, Retry, key
 from coord.client import Client, PermissionDeniedError, TaskSpec
 from coord.client.tasks.task_types import declare_types
 from coord.node.rpc.services.tasks.payloads import PayloadReader
@@ -18,7 +18,7 @@ from coord.pb.task_type_pb2 import DeclareTaskTypesRequest
 from coord.workflow.files import read_text
 from tests.support.dashboard import dashboard
 from tests.support.deployments import check_state, checked_cluster
-from tests.support.pages import Page, Shell
+from tests.support.pages import Shell
 
 
 @pytest.fixture
@@ -55,13 +55,21 @@ def warnings(logs):
     return [one for one in logs if one["log_level"] == "warning"]
 
 
-async def test_the_guide_and_suggestions(cluster, capsys):
-    page, shell = Page("reference/task-types.md"), Shell(cluster.client.endpoints)
-    cluster.work(page.module().agent)
+async def test_the_commands_and_suggestions(cluster, capsys):
+    agent, shell = Agent(queue="bank", strict=True), Shell(cluster.client.endpoints)
+
+    @agent.task(concurrency=Concurrency(key("account")), retry=Retry(1))
+    async def transfer(account: str, cents: int) -> str:
+        """Send money from an account."""
+        return f"sent {cents} from {account}"
+
+    cluster.work(agent)
     await cluster.settle()
-    printed = await shell.run(page.block("coord task types"))
-    assert 'concurrency_key=key("account")' in printed
-    assert "sent 5 from ann" in printed
+    assert 'concurrency_key=key("account")' in await shell.run("coord task types")
+    assert "cents" in await shell.run("coord task types transfer")
+    payload = json.dumps({"account": "ann", "cents": 5})
+    submit = f"coord task submit -q bank --type transfer --payload '{payload}' --wait"
+    assert "sent 5 from ann" in await shell.run(submit)
     assert "warning" not in capsys.readouterr().err
     (found,) = json.loads(await shell.run("coord task types -o json"))["types"]
     assert found["description"] == "Send money from an account."
