@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import gc
 import threading
 import time
 
@@ -200,3 +201,25 @@ async def test_a_late_signal_excuses_no_replay_that_differs():
 
     with pytest.raises(AssertionError, match="differs_after_a_timeout"):
         await explore(scenario, seconds=1e-6, without=["warnings"])
+
+
+async def test_the_objects_that_a_program_has_frozen_stay_frozen():
+    idle = Agent()
+
+    @idle.task()
+    async def nothing(ctx: Context) -> None:
+        pass
+
+    async def scenario(cluster):
+        cluster.work(idle)
+        await (await nothing.submit()).result()
+
+    was_frozen = gc.get_freeze_count() > 10_000
+    gc.freeze()
+    try:
+        frozen = gc.get_freeze_count()
+        await explore(scenario, without=[one for one in Kind if one is not Kind.CRASH])
+        assert gc.get_freeze_count() > frozen / 2
+    finally:
+        if not was_frozen:
+            gc.unfreeze()
