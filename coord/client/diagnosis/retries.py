@@ -31,10 +31,10 @@ class StepRetry(NamedTuple):
     def summary(self) -> str:
         """The step, the time of its next try and its last error, in one line."""
         due, last = datetime.fromtimestamp(self.next_unix_ms / 1_000, UTC), self.last
-        return (
-            f"step {last.step!r} gets try {last.number + 1} at {due:%Y-%m-%d %H:%M:%SZ};"
-            f" try {last.number} failed with {last.error}"
-        )
+        when = f"gets try {last.number + 1} at {due:%Y-%m-%d %H:%M:%SZ}"
+        if due <= datetime.now(UTC):  # a try is recorded only when it ends
+            when = f"is running try {last.number + 1}, or waiting to start it"
+        return f"step {last.step!r} {when}; try {last.number} failed with {last.error}"
 
     def as_json(self) -> dict[str, Any]:
         """Return the retry as it is shown to programs."""

@@ -3,9 +3,10 @@
 import asyncio
 import itertools
 import json
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
+import time_machine
 
 from agentnode import Agent, Context, Retry, days
 from coord.client import NotFoundError
@@ -58,9 +59,13 @@ async def test_a_step_in_its_backoff(tmp_path, strict):
         due = datetime.fromtimestamp(retry["next_try_unix_ms"] / 1_000, UTC)
         line = f"'ship' gets try 3 at {due:%Y-%m-%d %H:%M:%SZ}; try 2 failed with {ERROR}"
         assert "is retrying a step" in shown["summary"]
-        assert line in await run(f"coord task explain {task_id}")
+        with time_machine.travel(due + timedelta(seconds=1), tick=False):
+            said = " ".join((await run(f"coord task explain {task_id}")).split())
+        assert "'ship' is running try 3, or waiting to start it; try 2 failed" in said
+        with time_machine.travel(due - timedelta(seconds=1), tick=False):
+            assert line in await run(f"coord task explain {task_id}")
+            page = await d.get("task", id=task_id)
         assert (await run(f"coord task journal {task_id}")).count(" retried ") == 2
-        page = await d.get("task", id=task_id)
         assert line in page.text
         assert page.texts(".tree .name")[1:] == ["ask", "ship try 1 failed", "ship try 2 failed"]
         assert "stops at step 'ship'" in await replayed(cluster.client, app.agent, task_id)
