@@ -25,7 +25,7 @@ from agentnode.releases.preview import Fallbacks
 from agentnode.replay.lease_paths import portable
 from agentnode.replay.strict.rules.state import STRICT_LEVEL
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
-from coord.client.journal_types import CHANGED_REASON, LOST_LOCK
+from coord.client.journal_types import CHANGED_REASON
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager
 from coord.client.runs.recordings import (
@@ -36,6 +36,7 @@ from coord.client.runs.recordings import (
     recording_of,
     unfinished_tasks,
 )
+from coord.common.lost_locks import LOST_LOCK
 from coord.pb.mailbox_pb2 import ListMailboxesRequest
 from coord.pb.task_pb2 import TaskInfo
 
@@ -221,7 +222,8 @@ class Check:
         runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
-        elif (reason := info.parked.removeprefix(CHANGED_REASON)).startswith(LOST_LOCK):
+        elif info.parked.startswith(CHANGED_REASON + LOST_LOCK):
+            reason = info.parked.removeprefix(CHANGED_REASON)
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason

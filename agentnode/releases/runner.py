@@ -33,7 +33,7 @@ from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.worker import Worker
 from coord.client import Client
 from coord.client.deployment_types import RELEASES_LEVEL, STAYS_REASON, UNUSABLE_REASON
-from coord.client.journal_types import LOST_LOCK
+from coord.common.lost_locks import LOST_LOCK
 
 _WAIT_S: Final = 2.0  # for a release's turn, while the task occupies a slot
 _RETURN_MS: Final = 1_000
@@ -130,7 +130,7 @@ class ReleaseRunner:
         reason = outcome.reason
         if claim.release and not claim.release_problem:
             return Unhandled(STAYS_REASON + reason.partition(". ")[0], delay_ms=1)
-        if claim.release and not reason.startswith(LOST_LOCK):  # no code can continue that
+        if claim.release and not _has_lost_lock(outcome):  # no code can continue that
             reason = _cut(reason, _MAX_REASON_CHARS).removesuffix(".")
             reason += f". Its release {claim.release} cannot continue it: {claim.release_problem}"
         # A worker with the same handlers that keeps no releases must not speak for this one.
@@ -163,7 +163,8 @@ class ReleaseRunner:
         if isinstance(ending, Crash):
             return self._crashed(claim.task_id, ending)
         if isinstance(ending, Unhandled) and ending.rejected_by:
-            if (reason := ending.reason.partition(". ")[0]).startswith(LOST_LOCK):
+            reason = ending.reason.partition(". ")[0]
+            if _has_lost_lock(ending):
                 raise UnusableError(reason)
             raise UnusableError(
                 "the run does not fit it either, so a setting or a file outside the release may"
@@ -203,6 +204,10 @@ class ReleaseRunner:
             self._log.warning("release cannot start", release=release, reason=str(error))
             self._failures[release] = str(error)
             asyncio.get_running_loop().call_later(_FAILURE_KEPT_S, self._failures.pop, release, "")
+
+
+def _has_lost_lock(outcome: Unhandled) -> bool:
+    return outcome.changed and outcome.reason.startswith(LOST_LOCK)
 
 
 def _cut(text: str, most: int) -> str:

@@ -27,13 +27,13 @@ from agentnode.replay.run import Run
 from agentnode.replay.slots import Recorded, Slot
 from coord.client.journal_types import (
     HINT_MARK,
-    LOST_LOCK,
     RESOLVED_KEY,
     UNLOCKED_HINT,
     JournalCall,
 )
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
+from coord.common.lost_locks import LOST_LOCK
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
 _OUTLAST_S: Final = 300

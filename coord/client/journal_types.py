@@ -45,9 +45,6 @@ ACTED_ON: Final = "acted on "
 CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
 """Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
 
-LOST_LOCK: Final = "the run no longer holds lock"
-"""Begins the reason of a run that is parked inside a `ctx.lock` block without its lock."""
-
 LOCK_SIGNAL: Final = "$lock:"
 """Followed by the number of a `ctx.lock` block, this is the signal of its request and its wait."""
 

@@ -41,6 +41,12 @@ class Change(NamedTuple):
     difference: Difference | None = None
     is_about_order: bool = False
 
+    @property
+    def skips_decision(self) -> bool:
+        """True if the code leaves out a recorded decision, which `--keep` never allows."""
+        found = self.difference
+        return found is not None and found.keep is Keep.NOTHING and found.record.is_decision
+
 
 def change_of(difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""

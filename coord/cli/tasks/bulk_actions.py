@@ -28,6 +28,7 @@ from coord.client import (
     WorkflowFilter,
     WorkflowState,
 )
+from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.common.terminal.options import whole
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
@@ -218,9 +219,14 @@ async def execute(
     async with cli.client() as client:
         with progress_bar("counting", None):
             plan = await client.bulk.count(action, where, revision=revision, priority=priority)
+            lost_locks = ""
+            if plan.count and action is BulkAction.RETRY and isinstance(where, TaskFilter):
+                lost_locks = await bulk_retry_notice(client, where)
     if not cli.out.is_json:
         for line in _plan_lines(plan):
             cli.out.line(line)
+    if lost_locks:
+        note(lost_locks)
     result = BulkProgress(plan.count)
     if plan.count and not dry_run:
         if not yes:

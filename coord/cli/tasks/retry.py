@@ -13,7 +13,8 @@ from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.cli.tasks.views import state_name
 from coord.client import CoordError, RunChange, TaskState
-from coord.client.diagnosis.failures import failed_parent_notice, lost_lock_notice
+from coord.client.diagnosis.failures import failed_parent_notice
+from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
@@ -76,8 +77,11 @@ async def retry(
 async def _preview(cli: Remote, task_id: str, entry: int) -> RunChange:
     async with cli.client() as client:
         change = await client.tasks.preview_retry(task_id, entry)
+        lost_lock = await step_retry_notice(client, change, entry)
     for line in preview_lines([change], rerun=True):
         (note if cli.out.is_json else cli.out.line)(line)
+    if lost_lock:
+        note(lost_lock)
     return change
 
 

@@ -49,7 +49,9 @@ from coord.client import (
     TaskState,
 )
 from coord.client.diagnosis.failures import has_failed
+from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.client.diagnosis.retries import find_retries, summary_with
+from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.journal_types import LOCK_SIGNAL
 from coord.common.terminal.options import whole
@@ -107,10 +109,11 @@ async def get(
     async with cli.client() as client, pointing_to_history(client, "task", task_id, allowed):
         task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
         locks = await _awaited_locks(client, task) if allowed is None else []
+        counts_lost = await counts_lost_leases(client, [task])
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})
     else:
-        cli.out.facts(task_facts(task, locks))
+        cli.out.facts(task_facts(task, locks, counts_lost=counts_lost))
     show_age(allowed)
 
 
@@ -153,6 +156,7 @@ async def list_tasks(
             omit_large=not cli.out.is_json,
             stale=allowed,
         )
+        counts_lost = await counts_lost_leases(client, tasks)
     tasks = cli.cut(tasks, limit, lambda last: f"--after {last.task_id}")
     if cli.out.is_json:
         cli.out.json(
@@ -160,7 +164,7 @@ async def list_tasks(
         )
     else:
         nothing = "no matching tasks" if queue or states or after else "no tasks"
-        cli.out.table(ROW, [task_row(task) for task in tasks], nothing)
+        cli.out.table(ROW, [task_row(task, counts_lost=counts_lost) for task in tasks], nothing)
     show_age(allowed)
 
 
@@ -271,15 +275,17 @@ async def redrive(
 ) -> None:
     """Requeue the dead tasks of a queue with fresh attempts. This never resumes a workflow."""
     async with cli.client() as client:
-        dead = None
+        dead, where = None, TaskFilter(queue=queue, states=[TaskState.DEAD])
         with suppress(CoordError):  # the count only explains the outcome
-            where = TaskFilter(queue=queue, states=[TaskState.DEAD])
             dead = await client.bulk.count(BulkAction.RETRY, where, timeout_ms=_COUNT_MS)
+        lost_locks = await bulk_retry_notice(client, where)
         count = await client.tasks.redrive(queue, limit=limit)
     if cli.out.is_json:
         cli.out.json({"queue": queue, "redriven": count})
     else:
         cli.out.line(f"{counted(count, 'task')} requeued in {queue}")
+    if lost_locks and count:
+        note(lost_locks)
     if dead is not None:
         _report_still_dead(dead, count, limit)
 
@@ -309,6 +315,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         cause = await find_cause(client, task)
         found = await with_stall(client, task_id, found)
         retries = await find_retries(client, task_id, found)
+        counts_lost = await counts_lost_leases(client, [task] if task else [])
     if retries:
         found = replace(found, summary=summary_with(found, retries))
         cause.facts["retrying"] = Lines("\n".join(one.summary for one in retries))
@@ -318,7 +325,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         cli.out.json(explanation_json(task_id, found, task) | cause.json)
     else:
         cli.out.line(found.summary)
-        cli.out.facts(explanation_facts(found, task) | cause.facts)
+        cli.out.facts(explanation_facts(found, task, counts_lost=counts_lost) | cause.facts)
 
 
 remote(app, "journal")(journal)

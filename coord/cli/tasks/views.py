@@ -79,9 +79,9 @@ def _workflow_json(task: Task) -> dict[str, Any]:
     return {"workflow_id": task.workflow_id, "node": task.node, **bytes_json("input", task.input)}
 
 
-def _attempts_used(task: Task) -> int:
-    """Lost leases and overloads do not count against `max_attempts`."""
-    return task.attempt - task.lost_leases - task.overloads
+def _attempts_used(task: Task, counts_lost: bool) -> int:
+    """Overloads do not count against `max_attempts`, and lost leases only at feature level 0."""
+    return task.attempt - task.overloads - (0 if counts_lost else task.lost_leases)
 
 
 def _cache_text(task: Task) -> str:
@@ -99,7 +99,9 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
     return ", ".join(signals)
 
 
-def task_facts(task: Task, locks: Iterable[str] = ()) -> dict[str, object]:
+def task_facts(
+    task: Task, locks: Iterable[str] = (), *, counts_lost: bool = False
+) -> dict[str, object]:
     """Return the properties of a task for people, without those that say nothing. `locks` are the
     names of the locks that it waits for, if they are known."""
     claimed, spec = state_name(task.state) == "claimed", task.spec
@@ -111,7 +113,7 @@ def task_facts(task: Task, locks: Iterable[str] = ()) -> dict[str, object]:
         "type": task.type,
         "state": state_name(task.state),
         "priority": task.priority,
-        "attempt": f"{_attempts_used(task)} of {task.max_attempts}",
+        "attempt": f"{_attempts_used(task, counts_lost)} of {task.max_attempts}",
         "parked": task.parked,
         "release": task.release,
         "cache": _cache_text(task),
@@ -184,17 +186,31 @@ def _plain(value: object) -> object:
     return str(value).lower() if isinstance(value, bool) else value
 
 
-def task_row(task: Task) -> tuple[object, ...]:
+def _remark(task: Task) -> str:
+    """Return why a task waits or has failed. A listing does not say whether a limit has room."""
+    if task.parked:
+        return f"parked: {task.parked}"
+    if task.state is TaskState.COMPLETED:
+        return ""
+    waits = ""
+    if any(one.startswith(LOCK_SIGNAL) for one in task.waits_for):
+        waits = "waiting for a lock"
+    elif task.state is TaskState.READY and task.spec.limits:
+        waits = f"may be waiting for limit {', '.join(sorted(task.spec.limits))}"
+    return "; ".join(filter(None, [waits, task.last_error]))
+
+
+def task_row(task: Task, *, counts_lost: bool = False) -> tuple[object, ...]:
     return (
         task.task_id,
         task.queue,
         task.type,
         state_name(task.state),
         task.priority,
-        f"{_attempts_used(task)}/{task.max_attempts}",
+        f"{_attempts_used(task, counts_lost)}/{task.max_attempts}",
         task.worker,
         moment(task.submitted_unix_ms),
-        gist(f"parked: {task.parked}" if task.parked else task.last_error),
+        gist(_remark(task)),
     )
 
 
@@ -207,7 +223,7 @@ ROW = (
     Column("attempt", rank=2),
     Column("worker", rank=4, wraps=True),
     Column("submitted", rank=5),
-    Column("last error", rank=1, wraps=True),
+    Column("note", rank=1, wraps=True),
 )
 
 
@@ -251,7 +267,9 @@ def blocker_lines(blockers: Iterable[Blocker]) -> list[str]:
     return [f"{one.kind} {one.name}".rstrip() + f": until {one.unblocks_when}" for one in blockers]
 
 
-def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, object]:
+def explanation_facts(
+    found: TaskExplanation, task: Task | None, *, counts_lost: bool = False
+) -> dict[str, object]:
     """Return the explanation for people."""
     facts: dict[str, object] = {
         "state": state_name(found.state),
@@ -264,7 +282,7 @@ def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, ob
     }
     if task is not None:
         facts |= {
-            "attempts": f"{_attempts_used(task)} of {task.max_attempts}",
+            "attempts": f"{_attempts_used(task, counts_lost)} of {task.max_attempts}",
             "lost leases": task.lost_leases or "",
             "last error": Lines(task.last_error),
             "finished": moment(task.finished_unix_ms),

@@ -15,6 +15,7 @@ from coord.client.diagnosis.calls import (
     failed_children,
     fatal_outcome,
 )
+from coord.client.diagnosis.locks import is_locked_out
 from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_json
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.runs.entries import call_name
@@ -23,8 +24,6 @@ from coord.client.transport.errors import (
     FailedPreconditionError,
     InvalidArgumentError,
     NotFoundError,
-    PermissionDeniedError,
-    UnimplementedError,
 )
 from coord.client.types import Task, TaskState
 from coord.client.workflow_types import NodeState, Workflow, WorkflowState
@@ -41,7 +40,6 @@ _DEEP_RETRIES_LEVEL: Final = 10  # below it, a retry cannot reach children or di
 _TASK_ID: Final = re.compile(r"t\d+")
 _CALLED_WORKFLOW: Final = re.compile(r"(t\d+)-[0-9a-f]{32}")
 _NAMED: Final = re.compile(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)")
-_LOCK_TAKEN: Final = "a retry cannot continue in that block"  # in the cluster's explanation
 _HANDLERS: Final = ("on_failure", "on_exit")
 
 
@@ -165,19 +163,6 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     return failure
 
 
-async def lost_lock_notice(client: Client, task_id: str) -> str:
-    """Return a warning if a retry would park a task for a lost lock, or "". Call it before the
-    retry, because the cluster no longer reports the lock once a worker has claimed the task."""
-    with suppress(NotFoundError, InvalidArgumentError, PermissionDeniedError, UnimplementedError):
-        if await _is_locked_out(client, task_id):
-            return (
-                f"Task {task_id} has lost a lock that another holder has had since, so it cannot"
-                f" continue in that block. Once it is parked, `coord task resolve {task_id}"
-                " --rerun` takes the lock again and repeats the block's steps."
-            )
-    return ""
-
-
 async def failed_parent_notice(client: Client, task_id: str) -> str:
     """Return what a person must know after retrying a task whose parent has failed, or ""."""
     try:
@@ -292,13 +277,8 @@ async def _locked_out(client: Client, runs: Sequence[AnyRun]) -> tuple[Task, ...
     for run in runs:
         if isinstance(run, Task):
             with suppress(NotFoundError):  # it was purged meanwhile
-                found += [run] if await _is_locked_out(client, run.task_id) else []
+                found += [run] if await is_locked_out(client, run.task_id) else []
     return tuple(found)
-
-
-async def _is_locked_out(client: Client, task_id: str) -> bool:
-    why = await client.tasks.explain(task_id)
-    return "LOCK_LOST" in why.reasons and _LOCK_TAKEN in why.summary
 
 
 async def _runs_to_retry(

@@ -19,9 +19,11 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.journal_types import LOST_LOCK, SKIPPED_DECISION
+from coord.client.journal_types import LOCK_SIGNAL, SKIPPED_DECISION
 from coord.client.mailboxes.types import MAILBOX_LABEL
+from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.common.lost_locks import LOST_LOCK
 
 T = TypeVar("T")
 
@@ -102,10 +104,10 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
             f"pass {_named(one)}: it is not undone, and a changed call without a key can repeat it"
             for one in change.passes
         ] or ["run the new calls"]
-    if SKIPPED_DECISION in change.reason:
-        return ["the run parks again, because its code skips a recorded decision"]
     if change.reason.startswith(LOST_LOCK):
         return ["the run parks again, because it no longer holds its lock"]
+    if SKIPPED_DECISION in change.reason:
+        return ["the run parks again, because its code skips a recorded decision"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
     lines += [
         f"if the later call in {_named(one)} has changed too, it keeps that entry's outcome"
@@ -117,13 +119,14 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
 def objection(change: RunChange, *, rerun: bool, is_named: bool) -> CoordError | None:
     """Return why a decision must not be sent for a run whose code skips a recorded decision.
     Keeping would achieve nothing. A rerun would go past a rejection, so a filter cannot ask for it.
-    """
-    if SKIPPED_DECISION not in change.reason or (rerun and (is_named or not change.rejections)):
+    A run that has lost its lock may have stopped before it could notice a skipped decision."""
+    may_skip = rerun if change.reason.startswith(LOST_LOCK) else SKIPPED_DECISION in change.reason
+    if not may_skip or (rerun and (is_named or not change.rejections)):
         return None
     why = "--keep would park it again, because its code skips a recorded decision. Roll back, or"
     why += " guard the change with ctx.patched"
     if rerun:
-        why = "--rerun would let it continue although it was rejected. To allow that, name the task"
+        why = "--rerun could let it continue although it was rejected. To allow that, name the task"
     text, facts = f"task {change.task_id} cannot be resolved: {why}", {"task_id": change.task_id}
     return FailedPreconditionError(text, "TASK_NOT_RESOLVABLE", metadata=facts)
 
@@ -182,4 +185,5 @@ def _discarding(entry: JournalEntry) -> str:
 
 
 def _named(entry: JournalEntry) -> str:
-    return f"entry {entry.number} ({entry.key})"
+    is_grant = entry.key.startswith(LOCK_SIGNAL)  # the wait of a block that was queued
+    return f"entry {entry.number} ({'wait for a lock' if is_grant else call_name(entry)})"

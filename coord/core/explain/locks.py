@@ -58,6 +58,7 @@ class LockReport:
         """Return the reasons and sentences for the blocks of a task, except for those whose signals
         are `described`."""
         blocks, found = self._locks.blocks, list[tuple[str, str]]()
+        is_taken = False
         for at in blocks.of(task.serial):
             block, signal = blocks.rows[at], f"{LOCK_SIGNAL}{at[1]}"
             if held_by_block(self._locks, at, block) is not None:
@@ -66,6 +67,7 @@ class LockReport:
                 found.append(("HOLDS_LOCK", f"it holds {_named(block)}{waiters}"))
             elif block.stage == Stage.ENTERED:
                 found.append(("LOCK_LOST", self._lost(task, block)))
+                is_taken |= not blocks.is_intact(block)
             elif not task.finished and signal not in described:
                 blocker = self.awaited(task, signal)
                 assert blocker is not None
@@ -73,7 +75,7 @@ class LockReport:
         more = [(reason, "") for reason, _ in found[_MAX_SHOWN:]]
         if more:
             more[0] = more[0][0], f"it uses {counted(len(more), 'more lock')}"
-        return found[:_MAX_SHOWN] + more
+        return found[:_MAX_SHOWN] + more + [("LOCK_TAKEN", "")] * is_taken
 
     def _lost(self, task: Task, block: Block) -> str:
         said, who = f"it no longer holds {_named(block)}", "a retry" if task.finished else "it"

@@ -59,7 +59,8 @@ class Explanation(NamedTuple):
     nowhere has UNCOUNTED_CHARGE. A task that a worker has rejected has PARKED, and one
     that is pinned to a version without workers has VERSION. While a restored cluster is on
     hold, every unfinished task has CLUSTER_ON_HOLD. A task inside `ctx.lock` has HOLDS_LOCK or
-    LOCK_LOST, or WAITING while it is in the lock's queue. A task whose code is kept has RELEASE."""
+    LOCK_LOST, or WAITING while it is in the lock's queue. LOCK_TAKEN follows LOCK_LOST once the
+    lock has had another holder. A task whose code is kept has RELEASE."""
 
     state: TaskState
     summary: str

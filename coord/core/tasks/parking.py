@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
+from coord.common.lost_locks import LOST_LOCK
 from coord.core.scheduling.lanes import SchedulingClass
 from coord.core.scheduling.needs import Rejections
 from coord.core.tasks.queues.records import Queue
@@ -18,7 +19,7 @@ CHANGED_LEVEL: Final = 9
 # a field of the request, the reason is also stored by clusters below CHANGED_LEVEL.
 CHANGED_REASON: Final = "the replay differs from the journal: "
 # Begins the reason of a run that has lost a lock of `ctx.lock`. The rest names the remedies.
-LOST_LOCK_REASON: Final = f"{CHANGED_REASON}the run no longer holds lock"
+LOST_LOCK_REASON: Final = f"{CHANGED_REASON}{LOST_LOCK}"
 DIALECTS_LEVEL: Final = 10
 # Begins the reason with which the leader takes a task from a worker of another journal dialect.
 FOREIGN_REASON: Final = "the journal cannot be read: "

@@ -23,6 +23,7 @@ from coord.client.types import (
     SessionInfo,
     SubmittedTask,
     TaskExplanation,
+    TaskPage,
     TaskState,
     TxnResult,
 )
@@ -342,6 +343,7 @@ def test_cancel_retry_redrive_explain(cli: Cli) -> None:
         "tasks.retry": TaskState.READY,
         "tasks.get": make_task(),
         "tasks.redrive": 3,
+        "tasks.search": TaskPage((), ""),
         "tasks.explain": TaskExplanation(
             TaskState.READY, "Two tasks go first.", ("BEHIND",), 2, 0, 1
         ),

@@ -8,6 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from agentnode import Agent, Context
+from agentnode.workspace.files import Files
 from coord.client import Budget, Client
 from coord.client.history.costs import Cost, price_text
 from tests.support.dashboard import dashboard
@@ -35,6 +36,61 @@ async def test_a_handler_that_has_ended_during_an_outage_is_not_stuck(cluster):
     events = [line["event"] for line in logs]
     assert (ended, "task dropped" in events) == ([1, 2], True)
     assert [one for one in events if "keeps its slot" in one] == []
+
+
+async def test_a_cleanup_that_never_ends_is_reported_after_a_minute(cluster, monkeypatch):
+    agent, may_close, close = Agent(), asyncio.Event(), Files.close
+
+    async def close_late(files):
+        await may_close.wait()
+        await close(files)
+
+    @agent.task()
+    async def edit(ctx: Context) -> None:
+        async with ctx.workspace():
+            await ctx.step(asyncio.sleep, 30)
+
+    monkeypatch.setattr(Files, "close", close_late)
+    cluster.work(agent)
+    handle = await edit.submit()
+    await cluster.advance(1)
+    with capture_logs() as logs:
+        await handle.cancel()
+        await cluster.advance(55)
+        early = [line["event"] for line in logs if "keeps its slot" in line["event"]]
+        await cluster.advance(30)
+        late = [line["event"] for line in logs if "keeps its slot" in line["event"]]
+    may_close.set()
+    await cluster.advance(1)
+    assert early == []
+    assert late == ["handler has ended, but its cleanup has not finished and keeps its slot"]
+
+
+async def test_a_lost_lease_uses_an_attempt_at_level_0(monkeypatch) -> None:
+    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 0)
+    async with dashboard() as user:
+        client = user.cluster.client
+        run = Shell(client.endpoints).run
+        task_id = (await client.tasks.submit("q", b"", max_attempts=1)).task_id
+        await client.tasks.claim(["q"], lease_ttl_ms=1_000)
+        await user.cluster.advance(5)
+        assert re.search("attempts:? +1 of 1", await run(f"coord task explain {task_id}"))
+        assert re.search("attempt:? +1 of 1", await run(f"coord task get {task_id}"))
+        assert re.search("dead .* 1/1 ", await run("coord task list"))
+        assert "0 of 1" not in (await user.get("task", id=task_id)).text
+
+
+async def test_the_list_names_a_limit_and_drops_the_error_of_a_completed_task(cluster):
+    tasks = cluster.client.tasks
+    await cluster.client.limits.set("tokens", budget=Budget(10))
+    await tasks.submit("q", b"")
+    await tasks.fail(*await tasks.claim(["q"]), "boom")
+    await cluster.advance(60)
+    await tasks.complete(*await tasks.claim(["q"]))
+    await tasks.submit("q", b"", limits={"tokens": 10})
+    said = await Shell(cluster.client.endpoints).run("coord task list")
+    assert "boom" not in said
+    assert re.search("ready .* may be waiting for limit tokens", said)
 
 
 async def test_a_lost_lease_uses_no_attempt_anywhere() -> None:

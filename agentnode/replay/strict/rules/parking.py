@@ -28,13 +28,17 @@ from agentnode.replay.strict.records import (
     is_follow_up,
 )
 from agentnode.replay.strict.rules.state import RunState
-from coord.client.journal_types import PARKED_KEY, SKIPPED_DECISION
+from coord.client.journal_types import PARKED_KEY
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _STALL: Final = (
     "because a branch kept awaiting something other than a durable call, or a timeout fired first."
     " If the code has changed, or allows less concurrency, roll back. Otherwise move that wait into"
     " a step"
+)
+_ALSO_SKIPS: Final = (
+    ". The code also skips {}, and --rerun would discard that decision, even a rejection. If the"
+    " run still needs it, roll back before the rerun"
 )
 
 
@@ -130,14 +134,18 @@ class ParkingRules(RunState):
     def _prefer_lost_lock(self) -> None:
         """Report a lost lock in place of a difference inside its block. Resolving the difference
         would only park the run again, whereas a rerun of the block resolves both. A skipped
-        decision is never hidden, because a rerun could then pass a rejection unnoticed."""
+        decision is reported too, because the rerun could otherwise pass a rejection unnoticed."""
         change = self.change
         if self.locks is None or change is None or change.first is None:
             return
         lost = self.locks.lost_before(change.first.number or change.first.position)
-        if lost is not None and SKIPPED_DECISION not in change.reason:
-            self.change = None
-            self.note_change(*lost)
+        if lost is None:
+            return
+        reason, request = lost
+        if change.skips_decision:
+            reason += _ALSO_SKIPS.format(change.first)
+        self.change = None
+        self.note_change(reason, request)
 
     async def _parking(self, outcome: Outcome) -> Unhandled | None:
         if (trial := self._revocation()) is not None:

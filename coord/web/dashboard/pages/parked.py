@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
-from coord.client.journal_types import CHANGED_REASON, LOST_LOCK
+from coord.client.journal_types import CHANGED_REASON
 from coord.client.tasks.parked import (
     alike,
     blocked_by,
@@ -16,6 +16,7 @@ from coord.client.tasks.parked import (
     objection,
     parked_tasks,
 )
+from coord.common.lost_locks import LOST_LOCK
 from coord.web.dashboard import formats
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit

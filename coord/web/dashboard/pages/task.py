@@ -17,6 +17,7 @@ from coord.client import (
     TaskState,
 )
 from coord.client.diagnosis.failures import diagnose_failure, failed_parent_notice, has_failed
+from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
@@ -58,6 +59,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
+        "counts_lost": await counts_lost_leases(visit.client, [live] if live else []),
         "retry": live and failure and (recovery(visit, failure) or retry_remedy(live)),
         "signal": explain.signal_remedy("task", task.id),
         "refresh_ms": 2_000 if story.is_running else _finished_refresh_ms(task),
