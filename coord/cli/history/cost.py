@@ -155,7 +155,10 @@ async def cost(
     for text in caveats(report):
         note(text)
     if rejected := report.total.rejected_calls:
-        note(f"rejected requests, which cost nothing and do not count as calls: {rejected:,}")
+        note(
+            f"rejected requests, which charge no budget and do not count as calls: {rejected:,};"
+            " the provider may still bill any that ended with HTTP 500, 502 or 504"
+        )
     show_age(allowed)
 
 

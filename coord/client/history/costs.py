@@ -42,7 +42,7 @@ class ModelCall(NamedTuple):
 class Cost(NamedTuple):
     """The sums of several `ModelCall`s. The price leaves out the `unpriced_calls`. These include
     the `unknown_calls`, which ended without a response and have only `estimated_tokens`.
-    `rejected_calls` cost nothing, and are not among the `calls`."""
+    `rejected_calls` charge no budget, and are not among the `calls`."""
 
     calls: int = 0
     unpriced_calls: int = 0

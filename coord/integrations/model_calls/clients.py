@@ -29,9 +29,9 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     `client` is a blocking or async client of `openai`, `anthropic` or `google-genai`. `budget`
     names the budget that the tokens are charged to, or maps several names to prices.
 
-    Each request counts, including the client's own retries. One that is rejected costs nothing, and
-    one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`, so
-    the task waits without using up an attempt.
+    Each request counts, including the client's own retries. One that is rejected is not charged,
+    and one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`,
+    so the task waits without using up an attempt.
     """
     metered_budgets.update(prices_of(check_budgets(budget)))
     given: Any = client

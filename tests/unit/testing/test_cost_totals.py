@@ -146,7 +146,8 @@ async def test_a_late_report_replaces_an_unknown_call_in_its_hour(
     await client.limits.charge(task, Charges({"tokens": 70}, {}, [billed, rejected]))
     await check(0, 1, billed=70)
     await Shell(client.endpoints).run("coord cost")
-    assert "do not count as calls: 1" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "charge no budget and do not count as calls: 1; the provider may still bill" in said
     assert len((await client.history.cost(interval_ms=hours(1))).intervals) == 1
 
 
