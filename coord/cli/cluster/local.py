@@ -124,7 +124,8 @@ def up(
             low=1,
             high=65_535,
             metavar="PORT",
-            help="Client port of the first node. The other nodes use the following ports.",
+            help="First of the nodes' consecutive client ports. Peer ports are 100 higher, metrics"
+            " ports 200, and the dashboard's 300.",
             show_default=str(DEFAULT_BASE_PORT),
         ),
     ] = None,

@@ -170,7 +170,7 @@ def dev(
             low=1,
             high=65_535,
             metavar="PORT",
-            help="Client port of the first node.",
+            help="Client port of the first node. Peer ports are 100 higher.",
             show_default="7400",
         ),
     ] = None,

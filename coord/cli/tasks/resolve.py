@@ -20,6 +20,7 @@ from coord.client.tasks.parked import (
     objection,
     parked_tasks,
     preview_lines,
+    reason_text,
 )
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
@@ -34,7 +35,11 @@ async def parked(
     where = bulk.task_filter(queue, queue is None, None, kind, label, None, None, None)
     async with cli.client() as client:
         tasks = [one async for one in parked_tasks(client, where)][::-1]
-    rows = [(one.task_id, one.queue, one.type, blocked_by(one), one.parked) for one in tasks]
+    reasons = [one.parked if cli.out.is_json else reason_text(one) for one in tasks]
+    rows = [
+        (one.task_id, one.queue, one.type, blocked_by(one), reason)
+        for one, reason in zip(tasks, reasons, strict=True)
+    ]
     if cli.out.is_json:
         names = ("task_id", "queue", "type", "blocks", "reason")
         cli.out.json({"tasks": [dict(zip(names, row, strict=True)) for row in rows]})

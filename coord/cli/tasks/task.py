@@ -141,7 +141,9 @@ async def list_tasks(
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List tasks in order of submission."""
+    """List tasks in order of submission.
+
+    For `--state` and JSON, a parked task is usually `ready`."""
     for name in state or ():
         if name not in STATES:
             raise CommandError(f"--state must be one of {', '.join(STATES)}, not {name!r}", USAGE)

@@ -10,6 +10,7 @@ from typing import Any
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.journal_types import LOCK_SIGNAL
+from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.terminal.text import duration, gist
 
@@ -114,7 +115,7 @@ def task_facts(
         "state": state_name(task.state),
         "priority": task.priority,
         "attempt": f"{_attempts_used(task, counts_lost)} of {task.max_attempts}",
-        "parked": task.parked,
+        "parked": reason_text(task),
         "release": task.release,
         "cache": _cache_text(task),
         "lost leases": task.lost_leases or "",
@@ -189,7 +190,7 @@ def _plain(value: object) -> object:
 def _remark(task: Task) -> str:
     """Return why a task waits or has failed. A listing does not say whether a limit has room."""
     if task.parked:
-        return f"parked: {task.parked}"
+        return reason_text(task)
     if task.state is TaskState.COMPLETED:
         return ""
     waits = ""
@@ -205,7 +206,7 @@ def task_row(task: Task, *, counts_lost: bool = False) -> tuple[object, ...]:
         task.task_id,
         task.queue,
         task.type,
-        state_name(task.state),
+        "parked" if task.parked else state_name(task.state),
         task.priority,
         f"{_attempts_used(task, counts_lost)}/{task.max_attempts}",
         task.worker,

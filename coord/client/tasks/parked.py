@@ -19,7 +19,7 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.journal_types import LOCK_SIGNAL, SKIPPED_DECISION
+from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL, SKIPPED_DECISION
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
@@ -58,6 +58,13 @@ async def parked_tasks(
                 yield task
         if not (before := page.next_before):
             return
+
+
+def reason_text(task: Task) -> str:
+    """Return why a task is parked, for people, or "". Workers report a lost lock with the prefix
+    for changed code, which would name the wrong cause."""
+    is_lock = task.parked.startswith(CHANGED_REASON + LOST_LOCK)
+    return task.parked.removeprefix(CHANGED_REASON) if is_lock else task.parked
 
 
 def blocked_by(task: Task) -> str:

@@ -7,7 +7,7 @@ import pytest
 from agentnode import Agent, Context, Retry, hours
 from coord.cli.exits import CommandError
 from coord.client.diagnosis.locks import lost_lock_notice
-from coord.client.journal_types import SKIPPED_DECISION
+from coord.client.journal_types import CHANGED_REASON, SKIPPED_DECISION
 from coord.common.lost_locks import LOST_LOCK
 from tests.support.pages import Shell
 
@@ -165,6 +165,21 @@ async def test_a_retry_from_a_block_that_has_ended_warns_too(site, capsys, start
     await site.do(f"retry {task} --from {steps[-1].number if start < 0 else start} --yes")
     assert ("has released lock 'repo'" in capsys.readouterr().err) == parks
     assert (LOST_LOCK in await site.parked(task)) == parks
+
+
+async def test_tables_show_a_lost_lock_as_parked_and_not_as_changed_code(site):
+    await site.deploy(asks=False)
+    await site.do(f"cancel {(task := await site.start())}")
+    await site.take_lock()
+    await site.do(f"retry {task}")
+    await site.do(f"signal {task} go")
+    for command in "list", "parked", f"get {task}":
+        said = await site.do(command)
+        assert LOST_LOCK in said
+        assert CHANGED_REASON not in said
+        assert CHANGED_REASON + LOST_LOCK in await site.do(f"{command} -o json")
+    assert (await site.do("list --state ready")).splitlines()[1].split()[3] == "parked"
+    assert '"state": "ready"' in await site.do("list -o json")
 
 
 async def test_the_list_shows_a_run_that_waits_for_a_lock(site):

@@ -15,6 +15,7 @@ from coord.client.tasks.parked import (
     for_each,
     objection,
     parked_tasks,
+    reason_text,
 )
 from coord.common.lost_locks import LOST_LOCK
 from coord.web.dashboard import formats
@@ -31,7 +32,10 @@ _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 @section.page("parked", title="Parked tasks", nav="runs", refresh_ms=0)
 async def parked(visit: Visit) -> dict[str, object]:
     tasks = await _find(visit, LISTED + 1)
-    rows = [(one, blocked_by(one), one.parked.startswith(CHANGED_REASON)) for one in tasks]
+    rows = [
+        (one, blocked_by(one), reason_text(one), one.parked.startswith(CHANGED_REASON))
+        for one in tasks
+    ]
     return {"rows": rows[:LISTED], "more": len(rows) > LISTED, "where": _filter(visit)}
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from coord.client import HistoryGap, NotFoundError, PermissionDeniedError, Workflow, WorkflowState
+from coord.client.tasks.parked import reason_text
 from coord.web.dashboard.run_filter import PERIODS, RunFilter, run_filter
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Visit
@@ -84,7 +85,7 @@ async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
             str(task.state),
             task.submitted_unix_ms,
             task.finished_unix_ms if task.finished else 0,
-            task.parked or task.last_error,
+            reason_text(task) or task.last_error,
             task.labels,
             task.queue,
             task.attempt,
