@@ -17,6 +17,8 @@ from typing import Final
 
 _VARIABLE: Final = "_AGENTNODE_GROUPS"
 _HEADER: Final = struct.Struct("QQ")  # the worker's session (0 if none), and its TTL in ms
+_MARK: Final = struct.Struct("QQ")  # the mark of its subprocesses (0 if none), its POSIX session
+_RECORDS_OFFSET: Final = _HEADER.size + _MARK.size
 _RECORD: Final = struct.Struct("ii")  # kind (0 in a free record), ID of the group's leader
 
 
@@ -57,6 +59,10 @@ class GroupTable:
             self._session = session
             os.pwrite(self.fd, _HEADER.pack(*session), 0)
 
+    def set_mark(self, mark: int) -> None:
+        """Record how to recognize the worker's subprocesses (`agentnode.worker.subprocesses`)."""
+        os.pwrite(self.fd, _MARK.pack(mark, os.getsid(0)), _HEADER.size)
+
     def add(self, kind: Kind, pid: int = 0) -> int:
         """Record a group, and return its index. Without a `pid`, the group is about to start."""
         index = heapq.heappop(self._free) if self._free else self._size
@@ -65,7 +71,7 @@ class GroupTable:
         return index
 
     def update(self, index: int, kind: int, pid: int) -> None:
-        os.pwrite(self.fd, _RECORD.pack(kind, pid), _HEADER.size + index * _RECORD.size)
+        os.pwrite(self.fd, _RECORD.pack(kind, pid), _RECORDS_OFFSET + index * _RECORD.size)
 
     def remove(self, index: int) -> None:
         self.update(index, 0, 0)
@@ -87,7 +93,12 @@ def read_session(fd: int) -> tuple[int, int]:
     return _HEADER.unpack(os.pread(fd, _HEADER.size, 0) or bytes(_HEADER.size))
 
 
+def read_mark(fd: int) -> tuple[int, int]:
+    """Return the mark of the worker's subprocesses, or 0, and the ID of its POSIX session."""
+    return _MARK.unpack(os.pread(fd, _MARK.size, _HEADER.size) or bytes(_MARK.size))
+
+
 def read_groups(fd: int) -> dict[int, Kind]:
     """Return the recorded groups by ID. ID 0 means that a group was being started."""
-    records = _RECORD.iter_unpack(os.pread(fd, os.fstat(fd).st_size, _HEADER.size))
+    records = _RECORD.iter_unpack(os.pread(fd, os.fstat(fd).st_size, _RECORDS_OFFSET))
     return {pid: Kind(kind) for kind, pid in records if kind}

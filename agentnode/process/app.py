@@ -26,6 +26,7 @@ from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.startup import open_session
+from agentnode.worker.subprocesses import mark_subprocesses
 from agentnode.worker.worker import Worker
 from agentnode.workspace.disk import remove_own
 from coord.client import Client
@@ -81,6 +82,8 @@ async def serve(
         os.environ[VARIABLE] = ",".join(client.endpoints)  # handlers submit tasks there, too
         keeper = None
         if keeps_apart:
+            if (registry := getattr(runner, "registry", None)) is not None and registry._strict:
+                mark_subprocesses()
             nodes = ",".join(client.endpoints)
             keeper = KeeperProcess(
                 nodes, lambda: (client.session_id, session_ttl_ms), patient=debug

@@ -7,6 +7,7 @@ import contextlib
 
 from agentnode.base.process_groups import Kind, read_groups, read_session
 from agentnode.worker.orphans import wait_for_orphans
+from agentnode.worker.subprocesses import end_subprocesses
 from coord.client import Client, CoordError
 from coord.security.credentials import CredentialsError, Origin
 
@@ -20,6 +21,7 @@ async def release_tasks(endpoints: str, origin: Origin, pid: int, groups_fd: int
     groups[pid] = Kind.COMMAND  # the worker's own group has the subprocesses of its handlers
     with contextlib.suppress(CoordError, CredentialsError, TimeoutError):
         async with asyncio.timeout(ttl_ms / 1_000):
+            await end_subprocesses(groups_fd)
             await wait_for_orphans(groups, set())
             async with Client(endpoints, credentials=origin, use_session=False) as client:
                 await client.sessions.close(session_id)

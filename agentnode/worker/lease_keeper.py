@@ -14,6 +14,7 @@ workers should get them then. Under `--debug`, it renews for as long as the work
 
 When the worker dies, the keeper waits for the processes that it left behind (GROUPS_FD lists them),
 and closes its session. Other workers then get its tasks without waiting for the leases to expire.
+It first kills the subprocesses of a strict worker (`agentnode.worker.subprocesses`).
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ from agentnode.base.process_groups import read_groups
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.worker.keeper_link import Link, Standing
 from agentnode.worker.orphans import adopted_from, status_of, wait_for_orphans
+from agentnode.worker.subprocesses import end_subprocesses
 from coord.client import Client, SessionExpiredError, TaskHandle
 
 Key = tuple[str, int]
@@ -142,10 +144,11 @@ class Keeper:
         self._link.read()
         groups = read_groups(groups_fd)
         groups.pop(os.getpid(), None)
-        if not self._session_id or 0 in groups:
-            return
         with contextlib.suppress(CoordError, TimeoutError):
             async with asyncio.timeout(4 * self._session_period_s):  # until the session expires
+                await end_subprocesses(groups_fd)
+                if not self._session_id or 0 in groups:
+                    return
                 await wait_for_orphans(groups, adopted_from(self._parent_pid, *self._family))
             await self._spare_bystanders()
             await self._client.sessions.close(self._session_id, timeout_ms=_RELEASE_MS)

@@ -20,6 +20,7 @@ class Status(NamedTuple):
     state: bytes
     parent: int
     group: int
+    session: int
     started: int  # in clock ticks since boot
 
 
@@ -28,7 +29,7 @@ def status_of(pid: int) -> Status | None:
     try:
         with open(f"/proc/{pid}/stat", "rb") as stat:
             fields = stat.read().rpartition(b")")[2].split()
-        return Status(fields[0], int(fields[1]), int(fields[2]), int(fields[19]))
+        return Status(fields[0], int(fields[1]), int(fields[2]), int(fields[3]), int(fields[19]))
     except (OSError, IndexError):
         return None
 
@@ -41,7 +42,7 @@ def adopted_from(worker: int, group: int, parent: int) -> set[int]:
         return set()  # they cannot be distinguished from the worker's siblings
     return {
         pid
-        for pid, one in _running().items()
+        for pid, one in running_processes().items()
         if (one.parent, one.group) == (own.parent, group)
         and (one.started, pid) > (own.started, os.getpid())
     }
@@ -55,7 +56,7 @@ async def wait_for_orphans(groups: Mapping[int, Kind], pids: set[int]) -> None:
                 os.kill(leader, signal.SIGKILL)
     left = set(groups)
     while True:
-        if running := _running():
+        if running := running_processes():
             left &= {one.group for one in running.values()}
             pids = pids & running.keys()
         else:
@@ -65,7 +66,7 @@ async def wait_for_orphans(groups: Mapping[int, Kind], pids: set[int]) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-def _running() -> dict[int, Status]:
+def running_processes() -> dict[int, Status]:
     """Return all processes except zombies, which a container may never reap."""
     names = os.listdir("/proc") if os.path.isdir("/proc/self") else []
     found = {int(name): status_of(int(name)) for name in names if name.isdecimal()}

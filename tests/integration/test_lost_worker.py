@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import signal
 import sys
@@ -104,6 +105,25 @@ async def chat(ctx: Context) -> None:
 async def sleeper(ctx: Context) -> None:
     await ctx.sleep(3_600_000)
 """
+
+STRICT_HANDLERS = """
+import asyncio, subprocess
+from pathlib import Path
+from agentnode import Agent, Context
+
+agent = Agent(strict=True)
+
+def build():
+    daemon = subprocess.Popen(["sleep", "600"], start_new_session=True)
+    Path("daemon").write_text(str(daemon.pid))
+    script = "sleep 600 & : > started-$!; : > started-$$; wait"
+    subprocess.run(["/bin/sh", "-c", script], env={}, process_group=0)
+
+@agent.task()
+async def locked(ctx: Context) -> None:
+    async with ctx.lock("repository"):
+        await ctx.step(asyncio.to_thread, build)
+"""
 READY = "leases are renewed by a separate process"
 
 
@@ -176,6 +196,32 @@ async def test_a_task_is_released_only_after_its_processes_end(client, tmp_path,
         assert not is_running(started(tmp_path)[0])
     else:
         assert (tmp_path / "ended").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
+    client, tmp_path
+) -> None:
+    (tmp_path / "handlers.py").write_text(STRICT_HANDLERS)
+    async with worker(tmp_path, client) as first:
+        ids = await submit(client, "locked", max_lost_leases=1)
+        await eventually(lambda: len(started(tmp_path)) == 2 and READY in first.log, 60)
+        daemon = psutil.Process(int((tmp_path / "daemon").read_text()))
+        family = psutil.Process(first.pid).children(recursive=True)
+        sibling = psutil.Popen(["sleep", "600"])  # in the worker's group, as in a shell pipeline
+        try:
+            first.signal(signal.SIGKILL)
+            (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
+            assert task.lost_leases == 1
+            assert not any(map(is_running, started(tmp_path)))
+            assert daemon.status() != "zombie"
+            assert sibling.poll() is None
+        finally:
+            for one in (*family, sibling):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    one.kill()
+            sibling.wait()
 
 
 @pytest.mark.slow
