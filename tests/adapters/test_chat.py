@@ -40,6 +40,7 @@ def serve(cluster, handler, agent=None, **options):
     return found
 
 
+@pytest.mark.slow
 async def test_an_approval_is_answered_days_later(cluster, site):
     assert (await site.resume()).status == 204
     assert (await site.say("tea")).shown == ASKED
@@ -261,6 +262,7 @@ async def test_descendants_outlive_an_approval_by_staff(cluster, roles, listed):
     assert "secret" not in call.text
 
 
+@pytest.mark.slow
 async def test_parallel_approvals_of_a_child(cluster):
     agent = Agent()
 

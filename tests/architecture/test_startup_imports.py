@@ -38,6 +38,7 @@ def python(*arguments: str) -> subprocess.CompletedProcess[str]:
     return done
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", [pytest.param(one, marks=() if one in QUICK else pytest.mark.slow) for one in PROGRAMS]
 )
@@ -81,6 +82,7 @@ def test_the_first_task_and_workflow_import_nothing_slow_on_the_event_loop():
     assert [one for one in late if one.partition(".")[0] not in sys.stdlib_module_names] == []
 
 
+@pytest.mark.slow
 def test_the_package_behaves_as_if_it_were_loaded():
     program = """
 import gc, os, agentnode
@@ -119,7 +121,7 @@ agent.run(job, sys.argv[2] != "worker started")
 """
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("event", ["ValueError: red", "worker started"])
 def test_a_script_loads_structlog_for_its_first_visible_event(tmp_path, event):
     (script := tmp_path / "app.py").write_text(QUIET_RUN, encoding="utf-8")

@@ -34,6 +34,7 @@ PAIRS += [
 SWITCHED = [set(case.split("+")) ^ {"strict"} for case in REGRESSIONS + covering(2)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", REGRESSIONS + PAIRS)
 async def test_pairs(case):
     verdict = await judge(case)

@@ -79,6 +79,7 @@ def offered() -> Record:
     return api_tool.commands() | api_tool.protocol()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", HARMLESS)
 def test_everything_released_is_still_offered(version: str, offered: Record) -> None:
     found = api_tool.breaks(released(version), offered)

@@ -138,6 +138,7 @@ async def check_rollback(request: pytest.FixtureRequest, release: str, folder: P
     assert json.loads(printed.splitlines()[-1]) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", RECORDED)
 def test_the_snapshot_and_the_log_give_the_state_of_the_release(
     facts: Facts, tmp_path: Path

@@ -32,6 +32,7 @@ async def wallet(ctx: Context, state: Wallet = Wallet()) -> None:
 """
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "commit",
     ["1a8ec2bd", *(pytest.param(one, marks=pytest.mark.long) for one in ("7790d73a", "c3f079b5"))],

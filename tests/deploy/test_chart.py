@@ -127,6 +127,7 @@ def test_the_schema_has_every_setting() -> None:
     assert stored == gen_chart_schema.schema(), "run python -m scripts.lib.gen_chart_schema"
 
 
+@pytest.mark.slow
 def test_new_settings_leave_the_config_map_of_running_pods_alone(tmp_path: Path) -> None:
     old = only(render(*REQUIRED), "ConfigMap")
     old["metadata"]["annotations"] = {"meta.helm.sh/release-name": "coord"}
@@ -233,7 +234,7 @@ async def install(kubernetes: Kubernetes) -> Shell:
     return shell
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> None:
     await install(kubernetes)
     (worker,) = only(kubernetes.manifests, "Deployment")["spec"]["template"]["spec"]["containers"]

@@ -75,6 +75,7 @@ def test_an_upgrade_that_would_lose_the_quorum_is_refused(
     assert f"would restart {stopped} and lose the quorum" in refusal(tmp_path, pods, change)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pods", "change"),
     [

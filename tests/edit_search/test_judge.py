@@ -91,7 +91,7 @@ def test_every_rule_has_a_planted_bug():
     assert [rule.__name__ for rule in judge.RULES] == list(PLANTED)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("rule", PLANTED)
 async def test_a_rule_catches_its_planted_bug(rule, monkeypatch):
     plant, name, answer, edited = PLANTED[rule]
@@ -137,6 +137,7 @@ async def test_a_programs_own_doing_is_no_fault(name, answer, edited, stop, kind
     assert not verdict.faults, verdict
 
 
+@pytest.mark.slow
 async def test_a_rollback_keeps_a_step_that_another_branch_finished_before_the_run_parked():
     verdict = await run_case("generated.3/approve/fail1/add-approval:20+reword:30.47")
     assert verdict.ledger.was_parked

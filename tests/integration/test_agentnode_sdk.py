@@ -188,6 +188,7 @@ async def served(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Serv
             yield Served(node.address, worker)
 
 
+@pytest.mark.slow
 @pytest.mark.asyncio(loop_scope="module")
 async def test_results_come_back_as_the_annotations_say(served: Served, app: Any) -> None:
     async with app.agent.connect(served.address):
@@ -341,7 +342,7 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
         await eventually(lambda: not any(child.is_running() for child in children))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
     node: LocalNode, tmp_path: Path
 ) -> None:
@@ -371,7 +372,7 @@ async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
         assert await worker.wait() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_the_hello_example_works_when_pasted(node: LocalNode, tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(HELLO.read_text("utf-8"))
     env = {**os.environ, "COORD_ENDPOINTS": node.address}

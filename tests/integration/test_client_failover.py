@@ -73,6 +73,7 @@ async def test_writes_go_on_through_changes_of_leader(nodes: dict[str, Node]) ->
         assert known == acknowledged  # every one, once, in order
 
 
+@pytest.mark.slow
 async def test_without_a_majority_writes_fail(nodes: dict[str, Node]) -> None:
     endpoints = [node.config.listen for node in nodes.values()]
     async with Client(endpoints, timeout_ms=15_000) as client:

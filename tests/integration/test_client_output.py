@@ -87,6 +87,7 @@ async def test_chunks_come_as_they_were_emitted(client: Client, work: Work) -> N
         assert rest == events[4:]
 
 
+@pytest.mark.slow
 @on_virtual_time
 async def test_what_is_emitted_at_once_comes_before_the_end(client: Client, work: Work) -> None:
     """Also what a handler emits in its last moment, from many threads, of many tasks at a time."""
@@ -202,6 +203,7 @@ async def test_a_silent_reader_notices_a_mute_node(
         link.mend()
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_gets_a_gap_and_others_get_everything(
     client: Client, work: Work
 ) -> None:

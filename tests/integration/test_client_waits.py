@@ -47,6 +47,7 @@ async def ids_of(client: Client, count: int, queue: str = "q") -> list[str]:
     return [task.task_id for task in await client.tasks.submit_many(specs)]
 
 
+@pytest.mark.slow
 @on_virtual_time
 async def test_three_thousand_are_told_as_they_are_when_the_time_is_over(client: Client) -> None:
     ids = await ids_of(client, 3_000)
@@ -57,6 +58,7 @@ async def test_three_thousand_are_told_as_they_are_when_the_time_is_over(client:
     assert 1.5 < now_s() - began <= 2
 
 
+@pytest.mark.slow
 @on_virtual_time
 async def test_some_of_many_are_at_an_end(client: Client) -> None:
     ids = await ids_of(client, 1_200)
@@ -209,6 +211,7 @@ async def test_tasks_come_in_the_order_in_which_they_end(node: LocalNode, client
     assert len(node.server.watches) == 0
 
 
+@pytest.mark.slow
 async def test_the_ends_of_more_tasks_than_fit_in_one_call(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -265,6 +268,7 @@ async def test_who_has_its_share_of_waits_is_told_to_come_back(
             assert len(await other.tasks.wait([task_id], timeout_ms=1_500)) == 1
 
 
+@pytest.mark.slow
 async def test_listings_of_several_pages_are_whole(
     node: LocalNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

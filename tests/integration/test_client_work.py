@@ -196,6 +196,7 @@ async def test_a_session_that_ends_takes_its_tasks_along(client: Client) -> None
         assert (await work.complete(again)).state is TaskState.COMPLETED
 
 
+@pytest.mark.slow
 async def test_a_broken_connection_loses_no_task_and_none_is_done_twice() -> None:
     """The link is cut again and again, in the middle of things. Leases outlast the test, so a task
     that was handed out and not delivered would be missing in the end."""

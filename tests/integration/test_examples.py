@@ -20,7 +20,7 @@ from examples import evaluation, handover, placement, planner, saga, training, t
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
     async with LocalCluster() as cluster:
         cluster.work(report.agent, workers=2)
@@ -46,6 +46,7 @@ async def test_agents_hand_conversations_over_although_workers_crash() -> None:
     assert cluster.crashes
 
 
+@pytest.mark.slow
 async def test_all_evaluations_are_in_the_ranking() -> None:
     async with LocalCluster() as cluster:
         cluster.work(evaluation.agent, workers=2, slots=20)
@@ -103,6 +104,7 @@ async def test_a_planner_that_goes_round_in_circles_is_stopped() -> None:
             await handle.result()
 
 
+@pytest.mark.slow
 async def test_the_saga_undoes_the_trip_whose_payment_fails(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -126,6 +126,7 @@ async def test_a_journal_is_read_by_its_holder_or_by_anybody(client: Client) -> 
         await client.journal.read("t999999")
 
 
+@pytest.mark.slow
 async def test_a_journal_of_large_steps_is_read_in_bounded_pages(client: Client) -> None:
     task, outcomes = await claim(client, "w"), [bytes([number]) * 900_000 for number in range(22)]
     for number, outcome in enumerate(outcomes):

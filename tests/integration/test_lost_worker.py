@@ -169,7 +169,7 @@ def is_running(marker: Path) -> bool:
         return False
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_tasks_that_were_lost_together_resume_in_the_spare_itself(client, tmp_path) -> None:
     ids = await submit(client, "resume", 50)
     async with worker(tmp_path, client) as first:
@@ -224,7 +224,7 @@ async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
             sibling.wait()
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("count", "poisons", "seconds"),
     [
@@ -274,7 +274,7 @@ async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path)
     assert "UnfinishedSideEffectError" in task.last_error
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_path) -> None:
     ids = await submit(client, "crash_after_fork", max_attempts=1)
     async with worker(tmp_path, client):
@@ -284,7 +284,7 @@ async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_pat
         await eventually(lambda: not is_running(started(tmp_path)[0]))
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 @pytest.mark.usefixtures("client")
 @pytest.mark.parametrize(

@@ -100,6 +100,7 @@ async def get(stubs: Stubs, key: bytes, **more: Any) -> bytes | None:
     return answer.kvs[0].value if answer.kvs else None
 
 
+@pytest.mark.slow
 async def test_any_node_takes_any_call(cluster: Cluster) -> None:
     for number, stubs in enumerate(cluster.stubs.values()):
         await put(stubs, b"k", b"%d" % number)
@@ -107,6 +108,7 @@ async def test_any_node_takes_any_call(cluster: Cluster) -> None:
             assert await get(other, b"k") == b"%d" % number
 
 
+@pytest.mark.slow
 async def test_status_and_equal_digests(cluster: Cluster) -> None:
     for number in range(20):
         await put(cluster.stubs["n1"], b"%d" % number, b"v")
@@ -150,6 +152,7 @@ async def test_leadership_can_be_handed_over(cluster: Cluster) -> None:
     await put(cluster.stubs[asked], b"k", b"v")
 
 
+@pytest.mark.slow
 async def test_writes_go_on_while_leadership_is_handed_over(cluster: Cluster) -> None:
     follower = cluster.followers()[0]
     stopping = asyncio.Event()
@@ -185,6 +188,7 @@ async def test_a_stopped_leader_hands_over_and_comes_back(cluster: Cluster) -> N
     assert await get(cluster.stubs[old], b"k") == b"2"
 
 
+@pytest.mark.slow
 async def test_everything_is_there_after_a_restart_of_all(cluster: Cluster) -> None:
     stubs = cluster.stubs["n1"]
     session_id = await stubs.open_session(ttl_ms=60_000)

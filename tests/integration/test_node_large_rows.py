@@ -143,6 +143,7 @@ async def test_a_log_of_large_values_becomes_a_snapshot_that_others_take(
         assert len(node.server.state_machine.state.replies) == KEPT
 
 
+@pytest.mark.slow
 async def test_a_node_whose_snapshots_fail_says_so_and_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -76,6 +76,7 @@ def file_of_values(directory: Path) -> Path:
     return max([*directory.glob("values/values.db"), *directory.glob("values/*.values")])
 
 
+@pytest.mark.slow
 async def test_a_snapshot_brings_only_the_values_that_the_receiver_lacks(
     cluster: RealCluster, tmp_path: Path
 ) -> None:
@@ -90,6 +91,7 @@ async def test_a_snapshot_brings_only_the_values_that_the_receiver_lacks(
     assert stored(tmp_path / away) == VALUES
 
 
+@pytest.mark.slow
 async def test_a_deleted_or_damaged_store_is_repaired(cluster: RealCluster, tmp_path: Path) -> None:
     await write(cluster, VALUES)
     node_id = follower(cluster)
@@ -111,6 +113,7 @@ async def test_a_deleted_or_damaged_store_is_repaired(cluster: RealCluster, tmp_
     await check_repair()
 
 
+@pytest.mark.slow
 async def test_a_value_that_no_node_has_is_an_error_and_an_alarm_until_it_is_dropped(
     cluster: RealCluster, tmp_path: Path
 ) -> None:

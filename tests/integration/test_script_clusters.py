@@ -38,7 +38,7 @@ def application():
     return agent, job, flow, sent
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("level", [8, pytest.param(HIGHEST_LEVEL, marks=pytest.mark.long)])
 async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys, level):
     monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
@@ -72,6 +72,7 @@ async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys,
     assert sent == [1, 2, 2]
 
 
+@pytest.mark.slow
 async def test_commands_find_a_run_by_its_id(capsys, monkeypatch):
     agent, job, _, _ = application()
     monkeypatch.setattr("coord.cli.task_ids._PAGE_TASKS", 1)

@@ -189,6 +189,7 @@ async def test_slots_follow_the_load_and_explain_says_so() -> None:
         assert worker.running == 1
 
 
+@pytest.mark.slow
 async def test_the_dashboard_shows_the_load() -> None:
     async with (
         dashboard() as web,

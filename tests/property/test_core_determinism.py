@@ -145,6 +145,7 @@ def test_restarts_change_nothing(
         assert restarted.next_deadline_ms(FOREVER_MS) == steady.next_deadline_ms(FOREVER_MS)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20), deadline=None)
 @given(STEPS, st.lists(COMMANDS, min_size=1, max_size=6), st.randoms(use_true_random=False))
 def test_repeats_change_nothing(

@@ -121,6 +121,7 @@ async def trial(seed, *, strict, lock=of_run):
     return ledger.stale, [(one.task_id, one.parked or one.last_error) for one in left]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize(
     "seeds", [(0, 126, 163), pytest.param(range(500), marks=pytest.mark.long)], ids=str
@@ -130,6 +131,7 @@ async def test_no_write_is_stale_and_every_run_ends(seeds, strict):
         assert await trial(seed, strict=strict) == ([], []), seed
 
 
+@pytest.mark.slow
 async def test_the_ledger_notices_a_missing_lock():
     stale, _ = await trial(0, strict=True, lock=lambda *_: contextlib.nullcontext())
     assert stale

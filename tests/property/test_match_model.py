@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -42,6 +43,7 @@ WORKERS = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(15))
 @given(st.sampled_from(list(PlacementPolicy)), TASKS, WORKERS, st.integers(0, 6))
 def test_a_match_leaves_nothing_that_its_workers_could_take(

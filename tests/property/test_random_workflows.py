@@ -26,6 +26,7 @@ def test_resumed_and_forked_workflows_end(seed: int) -> None:
         run.run_with_resumes(STEPS)
 
 
+@pytest.mark.slow
 def test_most_definitions_are_valid() -> None:
     """Or the test above would test nothing."""
     assert sum(RandomRun(seed).is_valid for seed in range(24)) > 12

@@ -40,6 +40,7 @@ def test_arbitrary_bytes(pieces: list[bytes]) -> None:
             reader.feed(piece)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=60) | MESSAGES.map(pack))
 def test_arbitrary_payloads(payload: bytes) -> None:
     with contextlib.suppress(FrameError):

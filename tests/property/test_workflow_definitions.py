@@ -139,6 +139,7 @@ def test_nodes_stand_after_those_that_they_name(bundle: Bundle) -> None:
         seen.add(node.name)
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.integers(0, 9), st.sets(st.integers(0, 9)), max_size=10))
 def test_what_is_left_out_of_the_order_hangs_on_a_circle(graph: dict[int, set[int]]) -> None:
     before = {str(name): {str(one) for one in graph[name]} for name in graph}

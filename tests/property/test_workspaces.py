@@ -11,6 +11,7 @@ from tests.support.workspaces import disk  # noqa: F401
 pytestmark = pytest.mark.usefixtures("disk")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [*seeds(0, 3, 12), 348])
 async def test_each_step_finds_the_files_of_an_undisturbed_run(seed):
     assert await trial(seed) == []
@@ -20,6 +21,7 @@ async def _nothing(self):
     return
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("owner", "name", "bug"),
     [(Files, "_has_active_steps", lambda self: False), (Workspace, "roll_back", _nothing)],

@@ -38,6 +38,7 @@ async def complaint(address: str, credentials: Credentials | None) -> str:
     return str(refusal.value)
 
 
+@pytest.mark.slow
 async def test_both_sides_have_to_use_tls(cluster: SecureCluster) -> None:
     roots = cluster.certificates.authority.pem
     good = Credentials(token=ADMIN.text, roots=roots)

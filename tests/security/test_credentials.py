@@ -145,6 +145,7 @@ async def login(node: Secured, user: str, password: str) -> Token:
     return token
 
 
+@pytest.mark.slow
 async def test_a_password_gives_a_token(node: Secured, capfd: pytest.CaptureFixture[str]) -> None:
     password = "correct horse"
     await node.put_user("ann", ["reader"], password_hash=hash_password(password))

@@ -56,6 +56,7 @@ def definitions(proto, path=""):
     return found
 
 
+@pytest.mark.slow
 def test_the_generated_messages_agree_with_the_proto_files():
     """They may lack later additions, so a change to proto/ does not need Node.js."""
     for module in (SDK.parents[1] / "coord" / "pb").glob("*_pb2.py"):
@@ -103,6 +104,7 @@ def test_the_lock_file_names_no_registry():
     assert '"resolved"' not in (SDK / "package-lock.json").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["replay", *[pytest.param(one, marks=pytest.mark.slow) for one in SLOW_FILES]]
 )
@@ -126,7 +128,7 @@ def dependencies(tmp_path_factory):
     return copies
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, dependencies):
     page = Page("guides/typescript.md")
     # The SDK is already built, and other tests are using its files.

@@ -137,6 +137,7 @@ def extreme(field):
     return 0.5 if field.cpp_type in fields.REAL else others.get(field.type, True)
 
 
+@pytest.mark.slow
 def test_every_message_round_trips_as_protobuf_and_the_document_say() -> None:
     described = document()
     for method in api_methods().values():

@@ -27,7 +27,7 @@ from tests.support.old_build import extract, why_missing
 from tests.support.rpc import local_node
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("release", "source", "raise_level"),
     [
@@ -58,7 +58,7 @@ def regenerate(site: Site, text: str, message_id: str):
     return site.call("POST", "/vercel", {**body, "messageId": message_id})
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("release", ["0.4.0", pytest.param("0.5.0", marks=pytest.mark.long)])
 async def test_released_turns_can_be_replaced_unless_they_have_acted(
     tmp_path: Path, release: str
@@ -109,7 +109,7 @@ async def released_process(folder: Path, address: str):
         await process.wait()
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_processes_of_both_releases_overlap(tmp_path: Path) -> None:
     async def task_for():
         return chat_overlap.reply

@@ -21,6 +21,7 @@ from tests.support.old_build import RELEASES, ROOT, extract, why_missing
 CORRECTED = {"a renamed field loses its value", "a timeout loses finished results"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(KNOWN_FAULTS.keys() - CORRECTED))
 async def test_a_fault_of_the_default_rules_is_found(name):
     case, control = KNOWN_FAULTS[name]
@@ -145,6 +146,7 @@ PLANTED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTED)
 async def test_a_planted_fault_is_found(plant):
     verdict = await run(Case(ORDER, services={"slow": Service(seconds=1)}), strict=False)

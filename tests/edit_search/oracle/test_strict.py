@@ -26,6 +26,7 @@ async def assert_no_faults(seeds):
     assert len(completed) > len(verdicts) / 2, "the oracle judges only runs that finish"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", KNOWN_FAULTS)
 async def test_strict_rules_avoid_a_fault_of_the_default_rules(name):
     verdict = await run(KNOWN_FAULTS[name][0])

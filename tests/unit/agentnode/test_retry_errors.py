@@ -75,6 +75,7 @@ def test_the_error_names_its_cause():
     assert from_exception(error, ()).error.endswith("Caused by: ConnectionResetError: by peer")
 
 
+@pytest.mark.slow
 async def test_overloads_have_a_bound_of_their_own(cluster):
     agent, times = Agent(), []
 

@@ -10,6 +10,7 @@ from bench.apps import workspace_app
 from coord.testing import LocalCluster
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("zstd"), reason="the baseline needs the zstd command")
 async def test_a_small_tree_is_measured(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path / "leases"))

@@ -194,6 +194,7 @@ def test_the_command_is_like_the_other_two(
         assert "range" not in out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

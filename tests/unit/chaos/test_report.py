@@ -192,6 +192,7 @@ def test_scales() -> None:
     assert (log_share(1, 1, 100), log_share(10, 1, 100), log_share(999, 1, 100)) == (0, 0.5, 1)
 
 
+@pytest.mark.slow
 def test_the_main_plots_are_also_pictures(record: RunRecord, tmp_path: Path) -> None:
     pytest.importorskip("resvg_py")
     paths = write_pngs(tmp_path, record)

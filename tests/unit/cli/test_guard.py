@@ -107,6 +107,7 @@ def test_a_command_that_cannot_run() -> None:
         assert running.process.stderr.read() == "coord: command not found: /no/such/command\n"
 
 
+@pytest.mark.slow
 def test_all_that_the_command_started_ends_with_the_lease() -> None:
     with guarded(stubborn(), grace_s=1.5) as running:
         pids = running.pids()
@@ -144,6 +145,7 @@ def test_a_lease_that_is_renewed_keeps_the_command() -> None:
         assert running.process.wait(20) == 3
 
 
+@pytest.mark.slow
 def test_the_end_of_the_parent_is_the_end_of_the_command() -> None:
     with guarded(stubborn(), grace_s=1.0) as running:
         pids = running.pids()

@@ -150,6 +150,7 @@ async def test_status_shows_who_does_what_as_text(cluster: LocalCluster, coord: 
     assert r"[red]a\x1b[2J" in shown
 
 
+@pytest.mark.slow
 async def test_the_hook_refuses_what_another_holder_has_locked(
     coord: Coord, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -120,6 +120,7 @@ async def test_only_a_given_timeout_covers_all_pages(cluster: LocalCluster, monk
         await tasks.list(timeout_ms=timeout_ms)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::coord.workflow.problems.DefinitionWarning")
 async def test_a_command_says_when_its_listing_is_cut(cluster: LocalCluster, capsys):
     await fill(cluster.client)

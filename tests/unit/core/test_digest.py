@@ -92,6 +92,7 @@ def test_a_slice_is_bounded_also_within_a_row(
     assert sum(sizes) > 20 * 1024 * 1024
 
 
+@pytest.mark.slow
 def test_many_keys_that_come_in_one_place_while_it_is_made() -> None:
     """They are passed over in slices as well."""
     machine = new_machine()

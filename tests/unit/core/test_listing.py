@@ -47,6 +47,7 @@ def all_tasks(
     return found
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(
     st.lists(

@@ -280,6 +280,7 @@ def shares(q: OrderedQueue, tenants: dict[str, int], claims: int) -> dict[str, f
     return {tenant: got[tenant] / claims * total / tenants[tenant] for tenant in tenants}
 
 
+@pytest.mark.slow
 def test_a_tenant_that_floods_gets_its_share_and_no_more() -> None:
     q = OrderedQueue(careful=False)
     weights = {f"t{number}": 1 + number % 3 for number in range(10)}

@@ -209,6 +209,7 @@ def test_a_snapshot_reports_each_reference_in_both_directions() -> None:
     assert packed == unpacked == [ref_of(large(number)) for number in (1, 2, 1)]
 
 
+@pytest.mark.slow
 def test_an_old_state_is_converted_in_bounded_steps_that_survive_snapshots() -> None:
     limits = replace(LIMITS, max_expiries_per_batch=4)  # eight rows for each entry
     node = Node(limits, level=7)

@@ -73,6 +73,7 @@ def test_a_floor_that_level_9_has_left_without_accounts_goes_with_its_queue():
     assert not any(len(one.state.parts["scheduling"].floors) for one in nodes.machines)
 
 
+@pytest.mark.slow
 def test_a_task_is_pinned_while_a_session_takes_several_batches_to_end():
     nodes, sticky = Nodes(), Needs(affinity_key="chat", affinity_wait_ms=60_000)
     busy = nodes.do(OpenSession(10_000, b"w", "worker", "w", {}, ("q", "o"))).session_id

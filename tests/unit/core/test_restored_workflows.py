@@ -58,6 +58,7 @@ def test_an_erasure_wipes_after_a_journal_has_used_up_the_budget_of_an_entry_exa
     assert nodes.run(Erase("wipe")).wipe_revision
 
 
+@pytest.mark.slow
 def test_a_purge_releases_children_that_have_completed_out_of_order():
     nodes = Nodes(limits=Limits(max_workflow_steps=2))
     for name in ("fast", "slow"):

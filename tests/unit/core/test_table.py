@@ -104,6 +104,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(KEYS, KEYS), STEPS, st.integers(1, 4))
 def test_view_equals_a_copy_taken_at_the_freeze(
     rows: dict[int, int], steps: list[tuple[str, int, int]], slice_rows: int

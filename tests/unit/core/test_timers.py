@@ -143,6 +143,7 @@ def test_what_was_renewed_is_moved_in_its_time_and_not_all_at_once() -> None:
     assert timers.next_deadline_ms(FOREVER_MS) == 50_000
 
 
+@pytest.mark.slow
 def test_nothing_takes_long_however_much_there_is_and_was() -> None:
     """Counted in places that a step can touch: many that stay, and as many that have gone."""
     timers = Timers()
@@ -206,6 +207,7 @@ def most_steps(timers: Timers, steps: Steps, now_ms: int, expiries: int = 500) -
     return worst, count
 
 
+@pytest.mark.slow
 def test_many_renewed_leases_of_one_moment(monkeypatch: pytest.MonkeyPatch) -> None:
     steps, timers = Steps(monkeypatch), Timers()
     for at_ms in (1_000, 20_000, 50_000):

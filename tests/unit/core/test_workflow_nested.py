@@ -37,6 +37,7 @@ def _started(does: str) -> CoreScenario:
     return scenario
 
 
+@pytest.mark.slow
 def test_an_entry_starts_few_workflows_if_each_reads_many_results() -> None:
     scenario = _started("child=c")
     tables = flow_tables(scenario.machine.state)

@@ -53,6 +53,7 @@ def restored(state: State) -> State:
     return Machine.from_rows(rows).state
 
 
+@pytest.mark.slow
 def test_by_definition_and_state(state: State) -> None:
     for one in (state, restored(state)):
         assert found(one, "rare") == ["r2", "r1", "r0"]

@@ -19,6 +19,7 @@ def test_every_method_says_what_it_does(kind: type) -> None:
         assert inspect.getdoc(function), f"{kind.__name__}.{name}"
 
 
+@pytest.mark.slow
 def test_every_value_and_error_is_described() -> None:
     text = page()
     for name in coord.client.__all__:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.dashboard import dashboard
 from tests.support.pages import Shell
 
 
+@pytest.mark.slow
 async def test_a_waiting_task_has_two_causes_and_a_remedy() -> None:
     async with dashboard() as d:
         script = (

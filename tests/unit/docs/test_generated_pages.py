@@ -5,11 +5,14 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from bench.bounds.cases import CASES
 from scripts.lib import gen_limit_docs
 from scripts.lib.gen_docs import FOLDER, PAGES, outdated
 
 
+@pytest.mark.slow
 def test_only_an_edited_page_is_outdated(tmp_path: Path) -> None:
     for name in PAGES:
         shutil.copy(FOLDER / name, tmp_path)

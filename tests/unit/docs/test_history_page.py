@@ -16,6 +16,7 @@ from tests.support.workflow_client_samples import definition
 PAGE = Page("guides/history.md")
 
 
+@pytest.mark.slow
 async def test_the_guide() -> None:
     guide = PAGE.module()
     async with LocalCluster() as cluster:

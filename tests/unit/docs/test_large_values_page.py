@@ -10,6 +10,7 @@ from coord.testing import LocalCluster
 from tests.support.pages import Page, Shell
 
 
+@pytest.mark.slow
 async def test_the_snippets_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

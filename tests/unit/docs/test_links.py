@@ -96,10 +96,12 @@ def pages() -> list[str]:
     return sorted(name for name in found if name != "README.md")
 
 
+@pytest.mark.slow
 def test_every_link_resolves() -> None:
     assert broken_links(ROOT) == []
 
 
+@pytest.mark.slow
 def test_every_page_that_the_source_names_exists() -> None:
     assert broken_mentions(ROOT) == []
 

@@ -1,9 +1,12 @@
 """The application of docs/guides/production.md. tests/e2e/test_tour.py runs it on real nodes."""
 
+import pytest
+
 from tests.support.chat import Site
 from tests.support.pages import Page, Shell
 
 
+@pytest.mark.slow
 async def test_a_budget_delays_only_its_own_tenant(cluster, capsys):
     page, shell = Page("guides/production.md"), Shell(cluster.client.endpoints)
     create, increase, _ = [one for one in page.text.splitlines() if "coord limit set" in one]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.pages import Page
 
 
+@pytest.mark.slow
 async def test_an_order_is_charged_and_invoiced_once() -> None:
     guide = Page("guides/topics.md").module()
 

@@ -49,6 +49,7 @@ async def test_workers(open_page):
     assert await handle.result() == 6
 
 
+@pytest.mark.slow
 async def test_waits(open_page, cluster):
     page, project = await open_page("guides/waits.md")
     guide = project.load("tasks.py")
@@ -96,6 +97,7 @@ async def test_caching(open_page, cluster, capsys):
     assert "byte for byte" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 async def test_side_effects():
     guide = Page("guides/steps.md", "", "Side effects").module()
     unknown_outcomes = []

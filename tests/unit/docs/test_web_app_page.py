@@ -137,6 +137,7 @@ async def test_only_the_owner_can_follow_a_run(project):
     assert await start(project) != run
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
 async def test_the_script_of_the_page_shows_the_events(project):
     _, html = await request(project, "GET", "/")

@@ -90,6 +90,7 @@ async def test_cleaning_up(cluster: LocalCluster, capsys: pytest.CaptureFixture[
     assert printed == ["refunded payment for books", "order-7 failed"]
 
 
+@pytest.mark.slow
 async def test_the_commands_work_in_order(cluster: LocalCluster, reader: Reader) -> None:
     printed = await reader.follow(WORKFLOWS)
     assert '"thanks for 5"' in printed
@@ -104,6 +105,7 @@ async def test_the_commands_work_in_order(cluster: LocalCluster, reader: Reader)
     assert built.digest == from_file.digest
 
 
+@pytest.mark.slow
 async def test_loops_children_and_added_nodes(cluster: LocalCluster) -> None:
     guide = WORKFLOWS.module()
     cluster.work(guide.agent)
@@ -116,6 +118,7 @@ async def test_loops_children_and_added_nodes(cluster: LocalCluster) -> None:
         assert await (await workflow.start(given)).result() == result
 
 
+@pytest.mark.slow
 async def test_branches_and_timeouts(cluster: LocalCluster) -> None:
     guide = WORKFLOWS.module()
     cluster.work(guide.agent)

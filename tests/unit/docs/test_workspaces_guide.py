@@ -23,6 +23,7 @@ async def test_a_file_is_there_after_a_sleep(guide, cluster, capsys):
     assert await (await guide.build.submit()).result() is None
 
 
+@pytest.mark.slow
 async def test_the_turns_of_a_chat_share_their_files(guide, cluster):
     @guide.agent.task()
     async def look(ctx: Context, chat: str) -> dict[str, str]:
@@ -37,6 +38,7 @@ async def test_the_turns_of_a_chat_share_their_files(guide, cluster):
     assert await (await look.submit("bob")).result() == {"a.txt": "three"}
 
 
+@pytest.mark.slow
 async def test_the_parent_takes_the_fix_that_works(guide, cluster):
     cluster.work(guide.agent)
     handle = await guide.repair.submit(["answer = 41", "answer = 42", "answer = 43"])

@@ -20,7 +20,7 @@ esac
 """
 STAND_INS = {
     "bin": "apt-get dpkg-query id micromamba npm",
-    "scripts": "mutate setup setup-node test test-install test-pythons",
+    "scripts": "setup setup-node test test-install test-pythons",
     ".venv/bin": "mkdocs mypy python ruff uv",
 }
 TESTS = {

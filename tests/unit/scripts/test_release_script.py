@@ -128,16 +128,21 @@ def test_no_test_runs_twice_and_a_failure_stays(tmp_path):
     assert (tmp_path / "runs").read_text() == "good "
 
 
+def test_the_gate_runs_the_tests_that_ci_leaves_to_it(clone):
+    marked = calls_in(shell(clone, "scripts/test-release --gate").stdout)[0]
+    assert marked[:5] == ["test", "--all", "-m", "gate and not long", "--no-skips"]
+
+
 def selected_by_gate(clone: Path, part: str) -> str:
     """Return the IDs of the tests that a part of the gate runs, one to a line."""
     output = shell(clone, "scripts/test-release --gate").stdout
-    assert all("--no-skips" in call for call in calls_in(output))
+    assert all("--no-skips" in call for call in calls_in(output) if call[0] == "test")
     _, *arguments = calls_in(output.partition(f"== {part}\n")[2])[0]
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
     return subprocess.check_output(command, cwd=ROOT, text=True)
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_the_gate_upgrades_from_every_release(clone):
     selected = selected_by_gate(clone, "upgrades")
     for release in RELEASES:
@@ -146,7 +151,7 @@ def test_the_gate_upgrades_from_every_release(clone):
         assert f"every_kind_survives_a_rolling_upgrade[{[*RELEASES][-1]}-{ending}]" in selected
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 def test_the_gate_has_every_nemesis_and_every_workload(clone):
     selected = selected_by_gate(clone, "chaos")
     nemeses, workloads = zip(*re.findall(r"_once\[(.+)/(.+)\]", selected), strict=True)

@@ -76,6 +76,7 @@ def files_below(paths) -> set[Path]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [(), ("--all",)])
 def test_every_file_belongs_to_exactly_one_group(clone: Path, arguments) -> None:
     done = run(clone, *arguments)
@@ -96,6 +97,7 @@ def test_every_file_belongs_to_exactly_one_group(clone: Path, arguments) -> None
         ("tests/e2e", "clusters"),
         ("tests/integration", "services"),
         ("tests/planted", "sdk"),
+        ("tests/unit/testing", "testing"),
         ("tests", "units"),
         ("tests/golden", "computing"),
         ("tests/adapters", "adapters"),
@@ -108,15 +110,16 @@ def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str
 
 
 def test_the_last_line_adds_up_all_groups(clone):
-    assert run(clone).stdout.splitlines()[-1].startswith("test: 60 passed, 6 skipped in ")
+    assert run(clone).stdout.splitlines()[-1].startswith("test: 70 passed, 7 skipped in ")
 
 
 def test_the_times_of_each_group_are_shown(clone):
-    rows = [line.split() for line in run(clone).stdout.splitlines()[-7:-1]]
-    groups = "clusters", "computing", "services", "sdk", "units", "adapters"
+    rows = [line.split() for line in run(clone).stdout.splitlines()[-8:-1]]
+    groups = "clusters", "computing", "services", "sdk", "testing", "units", "adapters"
     assert rows == [[group, "70", "s", "9", "s"] for group in groups]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [0, 1])
 def test_a_group_keeps_its_status_when_its_process_id_is_reused(clone: Path, status: int) -> None:
     probe = [*OWN_PROCESS_IDS, "sh", "-c", "echo 9 > /proc/sys/kernel/ns_last_pid"]
@@ -133,13 +136,14 @@ def test_a_group_keeps_its_status_when_its_process_id_is_reused(clone: Path, sta
     assert (done.returncode, done.stderr) == (status, "")
 
 
+@pytest.mark.slow
 async def test_sigterm_interrupts_every_group(clone: Path) -> None:
     (clone / ".venv" / "bin" / "python").write_text(ENDLESS)
     script = await asyncio.create_subprocess_exec(
         clone / "scripts" / "test", stdout=subprocess.PIPE
     )
     try:
-        await eventually(lambda: len(list(clone.glob("running-*"))) == 6, 60)
+        await eventually(lambda: len(list(clone.glob("running-*"))) == 7, 60)
     finally:
         script.terminate()
     said, _ = await script.communicate()

@@ -148,6 +148,7 @@ async def test_concurrent_requests_get_their_own_decisions_through_any_crash(sam
     await crash_everywhere(scenario, sample=sample)
 
 
+@pytest.mark.slow
 async def test_a_list_continues_past_pages_without_a_pending_request(cluster, monkeypatch):
     monkeypatch.setattr(queries, "_EXAMINED", 3)
     cluster.work(agent)

@@ -32,6 +32,7 @@ class App:
         yield
 
 
+@pytest.mark.slow
 async def test_it_reaches_all_descendants_and_forks(cluster):
     app = App(outer=ODD, root=ODD)
 

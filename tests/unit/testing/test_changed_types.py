@@ -195,6 +195,7 @@ async def test_the_state_that_a_cancelled_instance_has_left_is_protected(bank):
     assert await bank.balance() == 501
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [20, pytest.param(1_000, marks=pytest.mark.long)])
 async def test_many_agents_continue_after_a_fixed_deploy(cluster, count):
     bank, send = Bank(cluster), cluster.client.mailboxes.send

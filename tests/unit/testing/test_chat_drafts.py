@@ -100,6 +100,7 @@ async def test_a_browser_tool_fails_where_no_page_would_answer(cluster):
     assert "cannot wait for the page here" in await (await alone.submit()).result()
 
 
+@pytest.mark.slow
 async def test_the_guide(cluster):
     page = Page("guides/chat-agents.md").module()
     cluster.work(page.agent)

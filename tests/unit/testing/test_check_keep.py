@@ -291,6 +291,7 @@ async def test_a_note_must_be_an_object(cluster):
         await keep_in_advance(cluster.client._core, Foreseen(handle.task_id, "keep", 1, 0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [40, pytest.param(1_000, marks=pytest.mark.long)])
 async def test_many_runs_have_one_preview(cluster, count):
     handles = await start(cluster, signal, count)

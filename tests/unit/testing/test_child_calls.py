@@ -76,6 +76,7 @@ async def payroll(ctx: Context) -> list[Receipt]:
 RECEIPTS = [Receipt("ann", 5), Receipt("bob", 9), Receipt("cy", 3), Receipt("bob", 9)]
 
 
+@pytest.mark.slow
 async def test_a_parent_suspends_while_tasks_and_workflows_run(cluster):
     parent = await payroll.submit()
     await cluster.advance(1)
@@ -387,6 +388,7 @@ async def test_a_parent_that_is_called_directly_runs_its_children_in_place():
         await one_payment()
 
 
+@pytest.mark.slow
 async def test_the_examples_of_the_guide_work():
     page = (Path(__file__).parents[3] / "docs" / "guides" / "children.md").read_text()
     names = {}

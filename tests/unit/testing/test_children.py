@@ -87,6 +87,7 @@ async def tree(depth: int) -> int:
     return sum(await gather(*left)) + sum([await one.result() async for one in as_completed(right)])
 
 
+@pytest.mark.slow
 async def test_nested_parents_share_one_slot_and_give_it_back():
     async with LocalCluster() as cluster:
         cluster.work(agent, slots=1)

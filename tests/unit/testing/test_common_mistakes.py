@@ -133,6 +133,7 @@ async def test_a_long_message_does_not_displace_the_frames(cluster):
     assert "in handler" in (await death_of(cluster, handler)).last_error
 
 
+@pytest.mark.slow
 async def test_crash_everywhere_samples_the_whole_run_and_shows_progress(capsys):
     agent, repeated = Agent(), []
 

@@ -212,7 +212,7 @@ async def test_a_label_that_is_tracked_again_counts_nothing_twice(cluster) -> No
         await client.history.set_cost_label("ninth")
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize("flood", ["model", "user", "queue"])
 async def test_a_flood_costs_no_other_tenant_its_totals(cluster, flood) -> None:
     client = cluster.client
@@ -230,6 +230,7 @@ async def test_a_flood_costs_no_other_tenant_its_totals(cluster, flood) -> None:
     assert (sum(models.values()), models["(other)"] > 50, gaps) == (152, True, ["overflow"])
 
 
+@pytest.mark.slow
 async def test_a_full_namespace_keeps_its_total_and_leaves_space_for_others(cluster) -> None:
     client = cluster.client
     await client.cluster.set_quota(4 * 1024 * 1024)
@@ -321,6 +322,7 @@ async def test_a_reader_sees_only_its_queues_and_tracks_no_labels() -> None:
                 await eve.history.set_cost_label("tenant", enabled=False)
 
 
+@pytest.mark.slow
 async def test_a_month_as_csv(cluster) -> None:
     client, shell = cluster.client, Shell(cluster.client.endpoints)
     await call(client, tenant="earlier")

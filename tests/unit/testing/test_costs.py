@@ -162,6 +162,7 @@ async def test_an_unfinished_run_counts_with_its_descendants(cluster) -> None:
     assert len(await client.history.model_calls(root, descendants=True)) == 2
 
 
+@pytest.mark.slow
 async def test_every_turn_of_a_mailbox_agent_counts(cluster) -> None:
     for _ in range(2):
         await asyncio.gather(*[cluster.client.mailboxes.request("chat/ann", n) for n in range(5)])
@@ -178,6 +179,7 @@ async def test_calls_outside_steps_count_once_for_each_attempt(cluster) -> None:
     assert await spent(cluster.client, run_id=await run(outside)) == {"": 0.03}
 
 
+@pytest.mark.slow
 async def test_more_calls_than_fit_a_report_or_a_page(cluster) -> None:
     history, task_id = cluster.client.history, await run(leaf, "cent", 1_150)
     assert (await history.cost()).total.calls == len(await history.model_calls(task_id)) == 1_150
@@ -202,6 +204,7 @@ async def test_absurd_usage_does_not_fail_the_task(cluster) -> None:
     assert (total.calls, total.unpriced_calls) == (2, 1)
 
 
+@pytest.mark.slow
 async def test_a_recorded_step_is_counted_after_any_crash() -> None:
     async def scenario(cluster) -> None:
         cluster.work(agent)

@@ -46,6 +46,7 @@ async def start(cluster, paid, *, deletes_at, queue="prices", fails=False, asks=
     return await payouts.start()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tolerate", [0, 0.9])
 @pytest.mark.parametrize(
     ("options", "first"),

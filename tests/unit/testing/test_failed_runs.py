@@ -159,6 +159,7 @@ async def is_over_quota(call: Any) -> bool:
     return False
 
 
+@pytest.mark.slow
 async def test_a_retry_after_13_days_pays_for_nothing_again(cluster: LocalCluster) -> None:
     task, run = await research.submit(LARGE), await campaign.start(LARGE)
     await work_then_wait(cluster, days=13)
@@ -209,6 +210,7 @@ async def test_an_idempotency_key_expires_after_an_hour(cluster: LocalCluster) -
     )
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_restored_twin")
 async def test_ids_of_failed_runs_and_their_children_can_be_reused(cluster: LocalCluster) -> None:
     for day in (1, 2):

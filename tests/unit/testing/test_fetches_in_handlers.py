@@ -81,6 +81,7 @@ async def test_a_polling_handler_replays_its_empty_fetches_and_a_large_value() -
         cluster.check_replays()
 
 
+@pytest.mark.slow
 async def test_each_approval_stays_with_its_message_in_a_consume_loop() -> None:
     agent, decided = Agent(), list[tuple[int, str]]()
 

@@ -158,6 +158,7 @@ async def test_a_handled_failure_and_a_quoted_task_are_not_causes(cluster) -> No
     )
 
 
+@pytest.mark.slow
 async def test_a_cancelled_child_is_retried_before_its_parent(cluster) -> None:
     app = FanOut()
 

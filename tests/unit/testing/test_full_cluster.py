@@ -66,6 +66,7 @@ async def free(cluster: LocalCluster) -> None:
     await cluster.client.cluster.set_quota(0)
 
 
+@pytest.mark.slow
 async def test_new_work_is_rejected_while_running_tasks_finish() -> None:
     async with LocalCluster() as cluster:
         cluster.work(agent, slots=8)

@@ -154,6 +154,7 @@ async def test_a_long_line_of_labels_is_bounded_and_keeps_the_tenant(cluster):
     assert await task.result() == (64 + 30, "ann")
 
 
+@pytest.mark.slow
 async def test_an_agent_has_the_tenant_of_its_state_even_after_a_failure(cluster):
     agent, pay, _ = paying_agent()
 

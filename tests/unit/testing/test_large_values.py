@@ -109,6 +109,7 @@ async def test_a_resubmit_is_idempotent_and_leaves_no_upload() -> None:
             await keyed.submit(BIG[:-1] + "y")
 
 
+@pytest.mark.slow
 async def test_steps_effects_and_children_replay_after_a_crash_and_in_a_fork() -> None:
     own = Agent(queue="q")
     child = own.task(name="child")(make.function)
@@ -175,6 +176,7 @@ async def test_values_pass_through_nodes_maps_and_nested_workflows(options: Any)
         assert BIG.encode() in (await cluster.client.workflows.get("run/middle/leaf")).input
 
 
+@pytest.mark.slow
 async def test_a_redrive_and_a_fork_keep_values_that_outlive_their_source() -> None:
     own, broken = Agent(queue="q"), [True]
     first = own.task(name="first")(make.function)

@@ -268,6 +268,7 @@ async def test_agents_from_before_the_upgrade_keep_their_state(
         checked_state(cluster)
 
 
+@pytest.mark.slow
 async def test_a_failed_request_raises_in_clients_and_handlers(shop: Shop) -> None:
     agent, began = Agent(), shop.cluster.now
 
@@ -444,6 +445,7 @@ async def test_a_deletion_lets_a_pending_timeout_fire(cluster: LocalCluster) -> 
     assert flushed == ["tea"]
 
 
+@pytest.mark.slow
 async def test_long_journals_are_settled_in_separate_writes(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -49,6 +49,7 @@ def test_the_core_starts_each_month_at_local_midnight(zone):
             ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("zone", "by", "resets"),
     [

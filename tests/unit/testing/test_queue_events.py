@@ -137,6 +137,7 @@ async def test_a_crash_at_any_point_loses_and_repeats_no_event():
     await crash_everywhere(scenario)
 
 
+@pytest.mark.slow
 async def test_an_approval_that_loses_a_race_is_cancelled_once(cluster):
     app = Agent(queue="q", events_topic="events")
 

@@ -295,6 +295,7 @@ async def test_check_does_not_report_such_a_loop_as_parked(app):
     assert await verdicts(app.cluster.client, app.agent) == {"undecided": 1}
 
 
+@pytest.mark.slow
 async def test_a_resumed_loop_writes_the_board_again(app):
     async def body(ctx):
         board = ctx.board.named("status")

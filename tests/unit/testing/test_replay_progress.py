@@ -118,6 +118,7 @@ async def test_a_thread_that_lags_behind_the_approval_is_still_compared(app):
     assert "step 'write'" in await app.parked()
 
 
+@pytest.mark.slow
 async def test_steps_that_get_the_time_do_not_each_wait_for_the_other_branches(app):
     clock = itertools.count()
 

@@ -255,6 +255,7 @@ async def test_a_filter_that_matches_children_leaves_them_to_their_parents(clust
     await check_recovered(cluster, runs)
 
 
+@pytest.mark.slow
 async def test_an_interrupted_bulk_retry_can_be_repeated(cluster):
     runs = await outage(cluster, 3)
     await cluster.client.tasks.retry(runs[0].task_id)  # as far as the first command got

@@ -14,6 +14,7 @@ from coord.workflow.files import read_text
 FLOW = "{name: w, input_schema: {type: integer}, nodes: {a: {queue: q}}}"
 
 
+@pytest.mark.slow
 async def test_checking_a_schema_takes_no_virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_time, "_THREAD_PATIENCE_S", 0)  # as on a very slow machine
     async with LocalCluster() as cluster:

@@ -52,6 +52,7 @@ async def stamps(app, count):
     return Counter([(await handle.result())[0] for handle in handles])
 
 
+@pytest.mark.slow
 async def test_a_run_keeps_its_version_through_waits_retries_nodes_and_children(cluster):
     await work(cluster, TWO, PLAIN, ONE)
     old = await ONE.flow.start(), await ONE.parent.submit()
@@ -86,6 +87,7 @@ async def test_parallel_nodes_follow_the_version_that_took_the_first_one(cluster
     assert len(results) == 1
 
 
+@pytest.mark.slow
 async def test_shares_decide_for_every_submitter_and_one_call_rolls_back(cluster):
     deployments = cluster.client.deployments
     await work(cluster, ONE, TWO)

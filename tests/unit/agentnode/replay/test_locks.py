@@ -586,6 +586,7 @@ def read_with_key() -> int:
     return read()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["child", "effect", "keyed step"])
 async def test_a_rerun_does_not_silently_keep_an_old_read(fleet, how):
     async def reader(ctx):
@@ -798,6 +799,7 @@ async def test_a_block_inside_another_of_the_same_lock_is_a_deadlock(fleet, shar
     assert "which it holds itself" in await fleet.why(await fleet.start(fleet.task(body)))
 
 
+@pytest.mark.slow
 @sampled(pytest.mark.parametrize("children", [1, 20]), both_fleets)
 async def test_a_child_that_waits_for_the_lock_of_its_parent_fails(fleet, children):
     child = fleet.task(add, name="child")

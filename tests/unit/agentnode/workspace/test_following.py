@@ -50,6 +50,7 @@ async def test_files_follow_a_run_to_another_disk(fleet, body, disk, monkeypatch
     assert world.ran == ["1", "2", "3"]
 
 
+@pytest.mark.slow
 @sampled(both_kinds, pytest.mark.parametrize("strict", [True, False]))
 @pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
 async def test_a_crash_at_any_point_leaves_the_same_files(body, strict, disk, sample):
@@ -97,6 +98,7 @@ async def stuck(root):
     await asyncio.sleep(1_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_ms", [10, 5_000])
 @pytest.mark.parametrize("is_async", [True, False])
 async def test_each_try_of_a_step_begins_with_the_same_files(fleet, after_ms, is_async):
@@ -146,6 +148,7 @@ async def test_a_retry_from_a_step_keeps_the_files_of_a_later_effect(fleet):
     assert "".join(world.ran) == "12313"
 
 
+@pytest.mark.slow
 async def test_a_fork_at_any_entry_has_the_files_of_that_point(fleet):
     handle = await fleet.start(in_coroutine, False)
     length = len(await fleet.entries(handle, ""))
@@ -354,6 +357,7 @@ def count_in_database(root: Path) -> int:
         return database.execute("select count(*) from t").fetchone()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 async def test_a_database_that_was_left_open_does_not_change_between_steps(fleet):
     async def body(ctx):

@@ -54,6 +54,7 @@ async def replayed(client, agent, task_id):
     return await commands._replay(agent.registry, await read_recording(client, task_id), client)
 
 
+@pytest.mark.slow
 @sampled(pytest.mark.parametrize("name", [None, "chat"]), both_fleets)
 async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, monkeypatch):
     client = fleet.cluster.client
@@ -136,6 +137,7 @@ def explore_workers(scenario):
     return explore(scenario, seconds=120, without=set(Kind) - {Kind.CRASH, Kind.FREEZE})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "search", [crash_everywhere, pytest.param(explore_workers, marks=pytest.mark.long)]
 )

@@ -86,6 +86,7 @@ async def read(ctx: Context, files: FileSnapshot):
 # ---- access rules
 
 
+@pytest.mark.slow
 async def test_work_on_a_queue_covers_files_of_parents_and_children(secured):
     fix, admin = fixes(secured, queue="fixes"), secured.cluster.client
 
@@ -110,6 +111,7 @@ async def test_work_on_a_queue_covers_files_of_parents_and_children(secured):
     assert await secured.result(handle) == {"code": "bug12"}
 
 
+@pytest.mark.slow
 async def test_files_of_another_queue_need_a_workflow_or_a_permission(secured):
     write = secured.agent.task(queue="private")(first_version)
     take = secured.agent.task(queue="public")(read)
@@ -209,6 +211,7 @@ async def stored(fleet) -> set[str]:
     return {one.split("/")[1] for one in keys}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [1, 7_200], ids=["kept", "purged"])
 async def test_a_named_workspace_is_erased_with_its_only_writers(fleet, seconds):
     turn = turns(fleet)

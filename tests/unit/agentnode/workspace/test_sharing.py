@@ -50,6 +50,7 @@ async def test_a_named_workspace_outlives_the_runs_that_wrote_it(fleet):
     assert await fleet.result(await fleet.start(short_lived, "b")) == {"notes": "ab"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
 async def test_a_crash_at_any_point_adds_a_turn_once(disk, sample):
     async def scenario(cluster):

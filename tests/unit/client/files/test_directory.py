@@ -319,6 +319,7 @@ async def test_a_large_file_is_split_and_an_append_stores_one_piece(new, blobs, 
     assert b"".join([p async for p in read_file(blobs, tree.entries["big"])]) == data + b"more"
 
 
+@pytest.mark.slow
 async def test_memory_does_not_grow_with_a_file(new, blobs) -> None:
     here, there = new(), new()
     with (here.root / "big").open("wb") as file:

@@ -50,6 +50,7 @@ def kinds(chunks: list[bytes]) -> list[int]:
     return [chunk[5] for chunk in chunks]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=15)
 @given(ROWS)
 def test_rows_of_all_documented_sizes(rows: list[NamedRow]) -> None:
@@ -92,6 +93,7 @@ LARGE: Any = (
 )
 
 
+@pytest.mark.slow
 def test_a_row_of_any_size() -> None:
     rows: list[NamedRow] = [("a", LARGE), ("a", LARGE), ("b", (0,)), ("b", LARGE)]
     chunks = list(chunks_of(rows))
@@ -228,6 +230,7 @@ class BusyMachine:
         self.machine.apply(Batch(1, 1, puts))
 
 
+@pytest.mark.slow
 def test_values_that_are_replaced_while_they_are_written() -> None:
     busy = BusyMachine(30)
     encoder = SnapshotEncoder(busy.machine.freeze())
@@ -240,6 +243,7 @@ def test_values_that_are_replaced_while_they_are_written() -> None:
     assert max(map(len, chunks)) <= CHUNK_BOUND
 
 
+@pytest.mark.slow
 def test_a_snapshot_for_which_too_much_changes_is_given_up() -> None:
     busy = BusyMachine(30)
     view = StateView(busy.machine.state, max_held_bytes=10 * MEBIBYTE)
@@ -255,6 +259,7 @@ def test_a_snapshot_for_which_too_much_changes_is_given_up() -> None:
     assert list(decode_snapshot(chunks)) == read_rows(busy.machine)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_many_keys_that_come_in_one_place_while_it_is_written() -> None:
     """Chunks without rows say that there is more to do."""
     busy = BusyMachine(1)

@@ -63,6 +63,7 @@ async def test_pages_may_end_inside_a_block(client, limit: int) -> None:
     assert [run.id for run in found] == completed[::-1]
 
 
+@pytest.mark.slow
 async def test_each_task_has_its_own_input_and_result(client) -> None:
     submitted = await submit(client, REACH + 100)
     await complete_all(client, shuffle=True)

@@ -201,6 +201,7 @@ async def test_an_abandoned_install_is_freed(freeing: Disposal) -> None:
     assert list(chunks_of(replica)) == expected
 
 
+@pytest.mark.slow
 async def test_a_large_state_is_freed_in_many_turns_of_the_loop(freeing: Disposal) -> None:
     replica = replica_with(20_000, freeing)
     blocks = [sys.getallocatedblocks()]

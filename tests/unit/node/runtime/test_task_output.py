@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.types import TaskState
 from coord.core.tasks.commands.submit import CancelTask, RetryTask
@@ -228,6 +230,7 @@ async def test_a_task_that_was_never_begun_has_had_no_output() -> None:
     assert short(events) == [OutputEnd(TaskState.CANCELLED, "")]
 
 
+@pytest.mark.slow
 async def test_thousands_of_readers_of_one_task_all_get_it() -> None:
     node = OutputNode()
     task_id = node.submit()

@@ -324,6 +324,7 @@ def test_a_missing_segment_is_damage(position: int) -> None:
     assert caught.value.path == missing
 
 
+@pytest.mark.slow
 def test_every_bit_flip_in_a_sealed_segment_is_damage() -> None:
     disk = rolled()
     path = segments(disk)[1]

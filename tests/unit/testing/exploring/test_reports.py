@@ -42,6 +42,7 @@ def running(function, *args):
     return scenario
 
 
+@pytest.mark.slow
 async def test_a_failure_names_the_source_line_and_the_call_that_repeats_it():
     with pytest.raises(AssertionError) as caught:
         await explore(payment_in_a_step, seconds=200, without=CRASHES_ONLY[:-2])
@@ -66,6 +67,7 @@ async def test_faults_are_combined():
     assert error.__notes__[0].count("crashes after step 'charge_twice'") == 2
 
 
+@pytest.mark.slow
 async def test_faults_that_do_not_matter_are_removed(monkeypatch):
     def at(kind, action, visit):
         return Fault(Form(kind), spot_of("bill 1", action), visit)
@@ -101,7 +103,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("scenario", "kind"),
     [(planted.write_without_fence_in_thread, "freeze"), (planted.tolerates_one_repeat, "crash")],
@@ -120,6 +122,7 @@ async def test_the_expression_repeats_the_failure_in_another_process(scenario, k
     assert done.stderr.endswith(f"{notes[0]}\nRepeat it with: {expression}\n")
 
 
+@pytest.mark.slow
 async def test_a_seed_passes_after_the_fix_unless_its_point_is_gone():
     seed = seed_of(await failure(payment_in_a_step, without=CRASHES_ONLY))
     assert await explore(planted.tolerates_one_repeat, seed=seed) == 2
@@ -139,7 +142,7 @@ async def hangs(ctx: Context) -> None:
         await asyncio.Event().wait()
 
 
-@pytest.mark.slow
+@pytest.mark.gate
 async def test_a_stuck_scenario_is_explained():
     error = await failure(running(waits))
     assert re.search(r"is stuck: .* it still waits at .*test_reports.py:\d+\n", str(error))
@@ -183,17 +186,20 @@ async def submits(ctx: Context) -> None:
     await ctx.step(lambda: None)
 
 
+@pytest.mark.slow
 async def test_warnings_about_unsafe_code_are_failures():
     assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
     error = await failure(running(submits), without=CRASHES_ONLY)
     assert "unsafe code: task 'submits': an interrupted handler submits" in str(error)
 
 
+@pytest.mark.slow
 async def test_a_replay_that_differs_is_a_failure():
     error = await failure(running(unrepeatable), without=[*CRASHES_ONLY, "warnings"])
     assert "after a restart, task t2 (unrepeatable) observed" in str(error)
 
 
+@pytest.mark.slow
 async def test_a_scenario_that_keeps_its_state_is_rejected():
     runs = []
 
@@ -212,6 +218,7 @@ async def test_a_scenario_that_keeps_its_state_is_rejected():
         await explore(skips_its_work, without=["warnings"])
 
 
+@pytest.mark.slow
 async def test_a_failure_that_does_not_repeat_says_so():
     failed = []
 
@@ -226,6 +233,7 @@ async def test_a_failure_that_does_not_repeat_says_so():
     assert any("did not fail again" in note for note in caught.value.__notes__)
 
 
+@pytest.mark.slow
 async def test_a_search_that_runs_out_of_time_warns_even_if_the_clock_is_frozen(monkeypatch):
     monkeypatch.setattr("time.perf_counter", lambda: 0.0)  # as freezegun does
     with pytest.warns(UserWarning, match=r"after 1 of \d+ single faults.* Raise seconds=") as seen:
@@ -233,6 +241,7 @@ async def test_a_search_that_runs_out_of_time_warns_even_if_the_clock_is_frozen(
     assert __file__ in {one.filename for one in seen}
 
 
+@pytest.mark.slow
 async def test_the_date_is_never_left_out_silently(monkeypatch):
     monkeypatch.setitem(sys.modules, "time_machine", None)
     with pytest.raises(ImportError, match=r"pip install .time-machine"):

@@ -54,6 +54,7 @@ async def started(user):
     return handle
 
 
+@pytest.mark.slow
 async def test_a_step_shows_its_changes_until_the_files_are_purged():
     async with dashboard() as user:
         handle = await started(user)

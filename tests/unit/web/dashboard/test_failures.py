@@ -25,6 +25,7 @@ async def dead_child(d: Dashboard) -> str:
     return next(one.task_id for one in dead if one.type == "research")
 
 
+@pytest.mark.slow
 async def test_the_retry_button_of_a_child_recovers_the_whole_run() -> None:
     app = FanOut()
     app.down.update(TOPICS[:2])

@@ -23,6 +23,7 @@ async def _pause(d: Dashboard) -> None:
     await d.cluster.client.queues.pause("mail")
 
 
+@pytest.mark.slow
 async def test_nothing_is_served_without_a_login() -> None:
     async with dashboard(SECURED) as d:
         await d.get("login")

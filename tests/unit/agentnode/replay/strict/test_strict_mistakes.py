@@ -261,6 +261,7 @@ MISTAKES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("mistake", "message"), MISTAKES)
 async def test_a_mistake_ends_the_task_even_if_it_is_caught_and_recurs(app, mistake, message):
     async def catching(ctx):

@@ -30,6 +30,7 @@ async def test_a_timeout_does_not_lose_the_results_before_it(app, strict):
     assert await app.result() == ["search 1", "search 2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["timeout", "wait_for", "anyio"])
 async def test_a_recorded_timeout_fires_without_waiting(app, how):
     async def late(ctx):

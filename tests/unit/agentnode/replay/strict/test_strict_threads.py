@@ -25,6 +25,7 @@ async def ended(app, states=("COMPLETED", "DEAD")):
         await app.cluster.advance(10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_begun", [True, False])
 @pytest.mark.parametrize("how", WAITS)
 async def test_a_timeout_around_a_job_is_rejected(app, how, has_begun):

@@ -295,6 +295,7 @@ def test_nothing_fires_on_hold_and_the_window_applies_afterwards():
     assert (real.schedule.started, real.schedule.missed) == (3, 7)
 
 
+@pytest.mark.slow
 def test_an_idle_schedule_takes_less_than_it_is_counted_for():
     real, count = Real(), 300
     real.put(Timing("0 3 * * *", "Europe/Berlin"))
