@@ -225,6 +225,49 @@ async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
 
 
 @pytest.mark.gate
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@pytest.mark.parametrize("survivor", ["keeper", "supervisor"])
+async def test_the_subprocesses_of_a_kept_release_die_too(
+    client, tmp_path, monkeypatch, survivor
+) -> None:
+    def deploy(folder: Path, name: str, *options: str):
+        folder.mkdir()
+        start = f"    await ctx.step(str, {name!r})\n    await ctx.wait('go')\n    async with"
+        source = STRICT_HANDLERS.replace("    async with", start)
+        source = source.replace("def build():", f"def build():\n    os.chdir({str(tmp_path)!r})")
+        (folder / "handlers.py").write_text(f"import os\n{source}")
+        return worker(folder, client, "--keep-releases", *options)
+
+    monkeypatch.setenv("COORD_RELEASE_KEY", "a key for tests only")
+    ids = await submit(client, "locked", max_lost_leases=1)
+    async with deploy(tmp_path / "old", "old") as first:
+        await eventually(lambda: "task waits" in first.log, 60)
+    count = 2 if survivor == "supervisor" else 1
+    async with deploy(tmp_path / "new", "new", "--processes", str(count)) as second:
+        await eventually(lambda: second.log.count(READY) == count, 60)
+        await client.tasks.signal(ids[0], "go", b"null")
+        await eventually(lambda: len(started(tmp_path)) == 2, 60)
+        family = psutil.Process(second.pid).children(recursive=True)
+        daemon = psutil.Process(int((tmp_path / "daemon").read_text()))
+        release = daemon.parent()
+        assert "agentnode.releases.main" in release.cmdline()
+        victim = release.parent()
+        try:
+            if survivor == "supervisor":
+                (keeper,) = [one for one in children_of(victim.pid) if one != release]
+                keeper.kill()
+            victim.kill()
+            (task,) = await client.tasks.wait(ids, timeout_ms=60_000)
+            assert task.lost_leases == 1
+            assert not any(map(is_running, started(tmp_path)))
+            assert daemon.status() != "zombie"
+        finally:
+            for one in family:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    one.kill()
+
+
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("count", "poisons", "seconds"),
     [
