@@ -286,6 +286,7 @@ async def test_parallel_approvals_of_a_child(cluster):
     assert (await site.post(late)).shown == [paid, ("pay", 2, "output-denied"), "Too late."]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["keep", "rerun"])
 async def test_a_deploy_cannot_change_what_was_approved(cluster, how):
     def deploy(item):

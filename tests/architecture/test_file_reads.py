@@ -99,7 +99,6 @@ def _call_reads(call: ast.Call) -> bool:
     return is_open and (not modes or modes[0].startswith("r"))
 
 
-@pytest.mark.slow
 def test_only_the_reader_reads_files() -> None:
     found = {
         name: reads

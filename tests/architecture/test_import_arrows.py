@@ -539,7 +539,6 @@ def test_there_is_something_to_check() -> None:
     assert len(modules()) > 20
 
 
-@pytest.mark.slow
 def test_imports_follow_the_arrows() -> None:
     def wrong(path: Path) -> list[str]:
         room = room_of(module_name(path))

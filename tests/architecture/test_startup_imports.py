@@ -38,7 +38,6 @@ def python(*arguments: str) -> subprocess.CompletedProcess[str]:
     return done
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", [pytest.param(one, marks=() if one in QUICK else pytest.mark.slow) for one in PROGRAMS]
 )
@@ -82,7 +81,6 @@ def test_the_first_task_and_workflow_import_nothing_slow_on_the_event_loop():
     assert [one for one in late if one.partition(".")[0] not in sys.stdlib_module_names] == []
 
 
-@pytest.mark.slow
 def test_the_package_behaves_as_if_it_were_loaded():
     program = """
 import gc, os, agentnode

@@ -52,6 +52,7 @@ def test_the_chart_is_valid_and_has_the_version_of_the_package() -> None:
     assert f'appVersion: "{version}"' in (CHART / "Chart.yaml").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slots", ["10000", '"auto"'])
 def test_slots_are_a_number_or_automatic(slots: str) -> None:
     found = render(*REQUIRED, *WORKER, "--set-json", f"worker.slots={slots}")
@@ -102,6 +103,7 @@ def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
     assert str(config.backup_key_file) == "/etc/coord/backup/key"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("setting", "error"),
     [

@@ -59,6 +59,7 @@ def refusal(folder: Path, pods: str, change: str, *, orphaned: bool = False) -> 
     return ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pods", "change", "stopped"),
     [

@@ -195,6 +195,7 @@ INVALID = {
 }
 
 
+@pytest.mark.slow
 @on_virtual_time
 @pytest.mark.parametrize("case", INVALID)
 async def test_an_invalid_value_is_refused_before_the_log(case: str) -> None:

@@ -48,6 +48,7 @@ def paying_agent(paid: list[str], **options: str) -> Agent:
     return agent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offers", [False, True])
 @pytest.mark.parametrize(
     "declared", [{}, {"journal_dialect": "go"}, {"journal_dialect": "go", "journal_format": 3}]

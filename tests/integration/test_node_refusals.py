@@ -162,6 +162,7 @@ CASES: dict[str, tuple[Callable[[Stubs], Any], str, str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 async def test_refused(node: LocalNode, case: str) -> None:
     call, code, reason = CASES[case]
@@ -171,6 +172,7 @@ async def test_refused(node: LocalNode, case: str) -> None:
     assert found[3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [

@@ -218,6 +218,7 @@ async def test_a_node_that_goes_answers_what_it_has(node: LocalNode) -> None:
     assert await late.refusal() == "SHUTTING_DOWN"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault",
     [

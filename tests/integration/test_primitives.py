@@ -287,6 +287,7 @@ async def test_explain_names_the_blocker_and_the_cycle() -> None:
         waits[1].cancel()
 
 
+@pytest.mark.slow
 @on_virtual_time
 @pytest.mark.parametrize(
     ("line", "names", "command", "look", "shown"),

@@ -45,6 +45,7 @@ async def served(forwarded: bool, level: int = 10) -> AsyncIterator[tuple[Stubs,
         yield (follower if forwarded else leader).stubs, client
 
 
+@pytest.mark.slow
 @through_any_node
 @pytest.mark.parametrize("level", [9, 10])
 async def test_a_worker_needs_no_numbers(forwarded: bool, level: int) -> None:

@@ -304,6 +304,7 @@ async def test_the_end_of_a_workflow_that_did_not_complete(client: Client) -> No
         await client.workflows.signal("c", "go")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "ask",
     [

@@ -170,6 +170,7 @@ class Play:
             assert number == len(self.emitted[self.attempts[task_id][-1]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("little_room", [False, True])
 @pytest.mark.parametrize("seed", seeds(5, 12, 25))
 async def test_readers_get_every_chunk_in_order_or_a_gap_where_some_are_missing(

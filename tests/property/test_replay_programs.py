@@ -102,6 +102,7 @@ async def test_check_predicts_what_the_deploy_does(seeds):
     assert verdicts == {"continue", "parked", "undecided"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [193, 419, 951])
 async def test_a_replay_separates_removed_steps_from_those_that_outlived_a_failure(seed):
     await run_edited(seed, previews=True)

@@ -50,6 +50,7 @@ def _work(scenario: CoreScenario) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(2, 3, 12))
 def test_small_steps_lead_to_the_same_end(seed: int) -> None:
     nodes = random_nodes(Random(seed))

@@ -59,6 +59,7 @@ async def test_she_uses_what_is_hers(ann: Person) -> None:
     assert (await ann.call(f"{KV}Txn", etcd.TxnRequest(success=[op]))).succeeded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "request_"),
     [

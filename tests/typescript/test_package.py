@@ -56,7 +56,6 @@ def definitions(proto, path=""):
     return found
 
 
-@pytest.mark.slow
 def test_the_generated_messages_agree_with_the_proto_files():
     """They may lack later additions, so a change to proto/ does not need Node.js."""
     for module in (SDK.parents[1] / "coord" / "pb").glob("*_pb2.py"):
@@ -104,7 +103,6 @@ def test_the_lock_file_names_no_registry():
     assert '"resolved"' not in (SDK / "package-lock.json").read_text()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["replay", *[pytest.param(one, marks=pytest.mark.slow) for one in SLOW_FILES]]
 )

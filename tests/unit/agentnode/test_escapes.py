@@ -173,6 +173,7 @@ def handled(act: Callable[[], object], form: str) -> Callable[..., Any]:
     return in_thread if form == "thread" else on_loop
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["thread", "coroutine"])
 @pytest.mark.parametrize("name", list(ESCAPES))
 async def test_an_attempt_ends_whatever_its_handler_does(name: str, form: str) -> None:

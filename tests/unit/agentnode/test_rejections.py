@@ -118,6 +118,7 @@ async def is_stopped(cluster, module):
     return task.state is not TaskState.COMPLETED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("body", "mark", "is_certain"), REJECTED)
 async def test_rejected_code_is_reported_with_its_line(cluster, tmp_path, body, mark, is_certain):
     await cluster.client.tasks.submit("default", type="child")
@@ -134,6 +135,7 @@ async def test_rejected_code_is_reported_with_its_line(cluster, tmp_path, body, 
     assert await is_stopped(cluster, module)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", ACCEPTED)
 async def test_accepted_code_is_not_reported(cluster, tmp_path, body):
     module, _ = load(tmp_path, body, strict=True)

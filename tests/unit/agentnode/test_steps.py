@@ -154,6 +154,7 @@ async def test_a_full_journal_ends_the_task(stepping: Stepping) -> None:
     assert "the task's journal is full" in task.errors[0][0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "says"),
     [

@@ -12,6 +12,7 @@ from bench.scenarios.strict_steps import NAME, ROWS, SCENARIO
 from coord.testing import LocalCluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", ROWS.values())
 async def test_a_handler_is_measured_in_both_modes(handler, monkeypatch) -> None:
     monkeypatch.setattr(strict_steps_app, "RUNS", 1)

@@ -219,6 +219,7 @@ async def test_a_system_that_keeps_its_promises_passes(
     assert await judge(kind(), tmp_path, monkeypatch) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "said"),
     [

@@ -180,6 +180,7 @@ def test_there_are_commands_to_try() -> None:
     assert len(REMOTE) > 25
 
 
+@pytest.mark.slow
 @by_path
 def test_wrong_usage_is_one_line_and_exit_code_2(cli: Cli, command: Command) -> None:
     assert "--nonsense" in one_line(cli(*command.words, "--nonsense"), 2)
@@ -195,6 +196,7 @@ def test_wrong_usage_is_one_line_and_exit_code_2(cli: Cli, command: Command) -> 
     assert cli.client.calls == []
 
 
+@pytest.mark.slow
 @by_remote_path
 def test_wrong_common_options_are_wrong_usage(cli: Cli, command: Command) -> None:
     good = command.good()
@@ -203,6 +205,7 @@ def test_wrong_common_options_are_wrong_usage(cli: Cli, command: Command) -> Non
         one_line(cli(*good[:end], *wrong, *good[end:]), 2)
 
 
+@pytest.mark.slow
 @by_remote_path
 def test_what_the_cluster_says_is_one_line(cli: Cli, command: Command) -> None:
     for error, code in (
@@ -214,6 +217,7 @@ def test_what_the_cluster_says_is_one_line(cli: Cli, command: Command) -> None:
         one_line(cli(*command.good()), code)
 
 
+@pytest.mark.slow
 @by_remote_path
 def test_without_a_cluster_it_is_exit_code_3(
     cli: Cli, command: Command, monkeypatch: pytest.MonkeyPatch

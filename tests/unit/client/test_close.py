@@ -76,6 +76,7 @@ async def test_a_call_under_way_ends_at_once(name: str) -> None:
             await call(client)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", list(CALLS))
 @on_virtual_time
 async def test_a_call_that_is_tried_again_and_again_ends_at_once(name: str) -> None:

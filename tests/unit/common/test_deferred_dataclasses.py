@@ -78,6 +78,7 @@ USES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"frozen": True}, {"eq": True, "order": True}], ids=str)
 @pytest.mark.parametrize("use", USES)
 @pytest.mark.parametrize("declare", [declared, with_plain_fields])

@@ -49,6 +49,7 @@ def test_of_many_workers_each_has_keys() -> None:
     assert max(shares.values()) < 2 * len(KEYS) // 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 10, 100])
 def test_a_worker_that_goes_moves_only_its_own_keys(count: int) -> None:
     workers = circle(count)

@@ -144,6 +144,7 @@ def test_a_fork_does_not_skip_the_deleted_results_of_a_failed_map():
     assert "the results of a, but at least one was deleted" in nodes.shown("fork").error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "deleted", "ending"),
     [(9, "k", "RUNNING"), (10, "k", "FAILED"), (10, "other", "RUNNING"), (11, "k", "FAILED")],
@@ -284,6 +285,7 @@ def test_the_output_misses_a_child_s_output(level, result, is_missed):
     assert ("deleted with its queue" in nodes.shown("w").no_result) == is_missed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("adds", "deleted"), [(False, "k"), (True, "k"), (True, "x")])
 @pytest.mark.parametrize("results", [(b"null", b""), (b"1", b"null"), (b"null", b"1")])
 def test_level_10_does_not_miss_lists_of_empty_results(results, adds, deleted):

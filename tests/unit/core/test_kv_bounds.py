@@ -281,6 +281,7 @@ HEAVY: dict[str, Command] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HEAVY)
 def test_a_small_request_touches_few_rows_of_a_large_store(
     name: str, monkeypatch: pytest.MonkeyPatch

@@ -215,6 +215,7 @@ def test_delete(store: Store, command: KvDelete, gone: list[bytes]) -> None:
 # ---- range
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "keys", "more", "total"),
     [

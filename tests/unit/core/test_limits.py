@@ -61,6 +61,7 @@ from tests.unit.core.test_step_inputs import input_bytes
 REQUESTS = {**OTHER_REQUESTS, **TOPIC_REQUESTS, **WORKFLOW_REQUESTS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "ask"), [(name, ask) for name, asks in REQUESTS.items() for ask in asks]
 )
@@ -580,6 +581,7 @@ STATES: dict[str, Callable[[], None]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", STATES)
 def test_a_state_at_a_limit_and_one_beyond(name: str) -> None:
     STATES[name]()

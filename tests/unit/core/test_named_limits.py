@@ -36,6 +36,7 @@ def take_all(rate: Rate, now_ms: int) -> int:
     return taken
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step_ms", [1, 3, 7, 99])
 @pytest.mark.parametrize(
     ("count", "period_ms"), [(5_000, 1_000), (4_999, 1_000), (7, 3), (1_000_000, 60_000)]

@@ -48,6 +48,7 @@ def machine_with_tasks_of_all_states() -> Machine:
     return machine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 2, 3, 7, 100])
 @pytest.mark.parametrize("queue", ["", *QUEUES])
 @pytest.mark.parametrize("states", [(), *((state,) for state in TaskState)])

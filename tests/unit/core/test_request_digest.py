@@ -207,6 +207,7 @@ def changed(command: Any) -> Iterator[tuple[Any, str, Any]]:
 SENT = [sample[:2] for sample in all_samples() if sample[0] is not CommandKind.MATCH_TASKS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "message"), SENT)
 def test_every_field_counts(kind: CommandKind, message: Message) -> None:
     command = decode(kind, bytes_of(message))

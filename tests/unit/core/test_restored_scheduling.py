@@ -104,6 +104,7 @@ def test_a_limit_loses_its_label():
     assert len(nodes.do(ClaimTasks(("q",), 10, 60_000), nodes.first).tasks) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("slots", "change", "begun"),
     [

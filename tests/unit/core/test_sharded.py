@@ -44,6 +44,7 @@ def test_it_agrees_with_a_dictionary_before_and_after_it_is_split(kind: str) -> 
     assert sharded.items() == sorted(plain.items())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KEYS)
 @pytest.mark.parametrize("before", [0, SPLIT_AT - 1, SPLIT_AT + 1])
 @pytest.mark.parametrize("added", [0, 1, SPLIT_AT + 2])

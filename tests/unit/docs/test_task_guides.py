@@ -155,6 +155,7 @@ async def test_a_rotated_key_parks_no_run(cluster, monkeypatch):
     assert await handle.result() == "fr: hello"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outages", [4, 5])
 async def test_an_order_is_shipped_or_refunded(cluster, outages):
     guide = Page("guides/steps.md", "", "Retry a step").module()

@@ -119,6 +119,7 @@ def test_every_number_of_every_message_is_measured() -> None:
     assert set(STAMP) == set(messages._STAMP)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("beyond", ["by one", "by far"])
 @pytest.mark.parametrize(("kind", "name", "number"), FIELD_KINDS)
 @pytest.mark.parametrize("role", ["follower", "leader"])
@@ -149,6 +150,7 @@ def test_a_number_beyond_reason_has_no_effect(
     assert world.replica._stamps.last_of("n2") < (1, 100), "the real message can still come"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "name", "number"), FIELD_KINDS)
 def test_the_last_number_within_reason_is_taken(kind: str, name: str, number: Kind) -> None:
     world = ReplicaWorld(term=TERM)

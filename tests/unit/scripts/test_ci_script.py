@@ -61,6 +61,7 @@ def test_ci_forbids_skips(tmp_path):
     assert calls[-1] == "test --all --no-skips"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("failing", "step"),
     [

@@ -65,6 +65,7 @@ def calls_in(output: str) -> list[list[str]]:
     return [line.split("|")[:-1] for line in output.splitlines() if line.endswith("|")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("edit", "is_same"),
     [

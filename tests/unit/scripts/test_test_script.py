@@ -91,6 +91,7 @@ def test_every_file_belongs_to_exactly_one_group(clone: Path, arguments) -> None
     assert sorted(selected) == sorted(files_below(["tests"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "group"),
     [

@@ -53,6 +53,7 @@ async def effect_of_a_sibling(ctx, shop):
         await charging
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "ledger", "answer"),
     [

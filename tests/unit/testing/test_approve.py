@@ -291,6 +291,7 @@ async def test_the_token_of_a_task_cannot_approve_that_task():
                 await own.tasks.decide(handle.task_id, "send", approve=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content", [None, b"\0\xff", "🌊" * 2_000, "x" * 1_500_000], ids=["none", "bytes", "8k", "blob"]
 )
@@ -329,6 +330,7 @@ async def test_another_branch_cannot_change_what_is_approved(cluster):
     assert await handle.result() == ["tea"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "message"),
     [

@@ -43,6 +43,7 @@ async def deploy(cluster, old: Any, new: Any, *, decided: bool, **options: Any) 
     return handle, request
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("decided", [False, True])
 async def test_keep_returns_the_content_that_was_shown(cluster, decided):
     handle, request = await deploy(cluster, Refund(40), Refund(900), decided=decided)
@@ -55,6 +56,7 @@ async def test_keep_returns_the_content_that_was_shown(cluster, decided):
     assert await handle.result() == 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("decided", [False, True])
 @pytest.mark.parametrize("options", [{}, {"on_change": "rerun"}])
 async def test_a_rerun_asks_again(cluster, decided, options):

@@ -117,6 +117,7 @@ def test_spans_and_baggage_are_inherited_separately():
     assert merged_trace(8, "\nb=2", "parent") == "parent"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "sets", "warnings"), [(8, "root", 1), (8, "leaf", 1), (8, "none", 0), (9, "root", 0)]
 )

@@ -329,6 +329,7 @@ async def test_bad_filters_are_refused(cluster: LocalCluster) -> None:
         await count("delete", TaskFilter(ids="t1"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "answer", "error"),
     [

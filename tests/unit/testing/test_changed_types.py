@@ -129,6 +129,7 @@ async def test_a_renamed_field_parks_the_agent_and_nothing_is_lost(bank, fixed, 
     assert await bank.balance() == 521
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Required, Broken])
 async def test_a_state_that_cannot_be_read_parks_the_agent(bank, kind):
     await bank.deploy(wallets(kind))
@@ -146,6 +147,7 @@ async def test_a_migration_does_not_park(bank, kind, expected):
     assert await bank.balance() == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}], ids=str)
 async def test_an_operator_drops_the_field(bank, options):
     await bank.deploy(wallets(Renamed, **options))
@@ -243,6 +245,7 @@ async def with_ledger(ctx: Context, turn: int = 0, ledger: Book | None = None): 
 async def with_one_parameter(ctx: Context, state: Renamed | None = None): ...
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("after", "named"),
     [(with_new_book, "'credit'"), (with_ledger, '"book"'), (with_one_parameter, "'book', 'turn'")],
@@ -342,6 +345,7 @@ async def test_writing_a_board_value_back_without_a_field_parks(cluster, board, 
     assert await run.result() == total(await board.get("ann", returns=fixed)) == 501
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", WRITERS)
 async def test_an_operator_drops_the_field_of_a_board_value(cluster, board, body):
     run = Deploys(cluster)
@@ -474,6 +478,7 @@ async def test_an_outcome_that_cannot_be_read_parks_the_run(cluster, call):
     assert (await run.result(), len(run.calls)) == (5, made)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", [step, signal, message])
 async def test_a_sleeping_run_is_parked_by_every_worker(cluster, call):
     run = Outcomes(cluster)
@@ -486,6 +491,7 @@ async def test_a_sleeping_run_is_parked_by_every_worker(cluster, call):
     assert await run.result() == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", [step, effect, in_thread])
 async def test_a_renamed_field_of_an_outcome_is_not_read_as_its_default(cluster, call):
     run = Outcomes(cluster)

@@ -76,6 +76,7 @@ async def test_a_retry_pays_for_the_failed_step_and_again_outside_steps(cluster)
     assert await spent(cluster) == 3_002
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["cancel", "timeout", "drain", "lost lease"])
 async def test_charges_count_when_a_run_is_cut_off(cluster, end):
     agent, calls = Agent(), []

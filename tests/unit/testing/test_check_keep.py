@@ -185,6 +185,7 @@ async def test_a_run_may_continue_between_the_preview_and_the_decision(cluster):
     assert await finish(cluster, handle, signal) == "a brief reply"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["restart", "rerun", "finish"])
 async def test_a_decision_about_another_journal_is_refused(cluster, event):
     async def pause(ctx):

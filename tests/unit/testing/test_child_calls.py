@@ -213,6 +213,7 @@ async def race(ctx: Context, then_sleep: bool) -> str:
     return winner.result().who
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then_sleep", [False, True])
 async def test_the_loser_of_a_race_is_cancelled(cluster, then_sleep):
     parent = await race.submit(then_sleep)
@@ -423,6 +424,7 @@ async def several_waiters(ctx: Context, who: str) -> list[str]:
     return [type(one).__name__ for one in outcomes]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("who", "outcome"), [("ann", "Receipt"), ("bob", "TaskFailedError")])
 async def test_each_waiter_for_a_child_has_its_own_timeout(cluster, who, outcome):
     broken.add("bob")

@@ -115,6 +115,7 @@ def with_another_query() -> Agent:
     return agent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("deploy", "parks"), [(with_a_step, False), (with_another_query, True)])
 async def test_a_deploy_does_not_repeat_the_child(cluster: LocalCluster, deploy, parks) -> None:
     calls, tasks = [], cluster.client.tasks
@@ -134,6 +135,7 @@ async def test_a_deploy_does_not_repeat_the_child(cluster: LocalCluster, deploy,
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spec", "args", "kwargs", "said"),
     [

@@ -28,6 +28,7 @@ async def death_of(cluster, function):
     return await handle.info()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mistake", "advice"),
     [

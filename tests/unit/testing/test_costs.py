@@ -262,6 +262,7 @@ async def test_a_deploy_neither_repeats_nor_reprices_a_call() -> None:
         assert [call.usd for call in calls] == [0.01, 0.02, 0.02]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("level", "gaps"), [(8, ["upgrade"]), (7, ["upgrade", "disabled"])])
 async def test_the_time_before_an_upgrade_is_a_gap(monkeypatch, level, gaps) -> None:
     monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))

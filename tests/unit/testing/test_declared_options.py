@@ -224,6 +224,7 @@ nodes:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["", PADDING], ids=["inline", "on disk"])
 async def test_the_nodes_of_a_workflow_file(cluster, text):
     flows = cluster.client.workflows

@@ -75,6 +75,7 @@ async def test_the_map_tolerates_the_failure_of_a_task_that_had_its_item(cluster
     assert paid == ORDERS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [1, 5])
 async def test_a_fork_at_the_deleted_node_computes_the_items_again(cluster, paid, window):
     run = await start(cluster, paid, deletes_at=1, window=window)
@@ -130,6 +131,7 @@ async def start_mailing(cluster, route, receipt):
     return await parent.start()
 
 
+@pytest.mark.slow
 @sampled(
     pytest.mark.parametrize("receipt", [None, "sent"]),
     pytest.mark.parametrize(
@@ -198,6 +200,7 @@ READERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["rates", "other"])
 @pytest.mark.parametrize("reader", READERS)
 async def test_every_reader_of_a_deleted_result_fails(cluster, paid, reader, queue):
@@ -230,6 +233,7 @@ async def test_a_loop_fails_without_its_last_round(cluster, paid, queue):
     assert ("deleted with its queue" if queue == "rates" else "2 iterations") in ended.error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("follower", ["pay", "payment"])
 @pytest.mark.parametrize("source", ["rate", "quote"])
 async def test_a_node_that_only_follows_a_deleted_result_runs(cluster, paid, source, follower):

@@ -85,6 +85,7 @@ async def test_the_same_arguments_are_a_repeat_after_defaults_were_added(cluster
 # ---- payloads that do not fit
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("threaded", [False, True])
 async def test_a_payload_that_does_not_fit_is_parked_until_a_rollback(cluster, threaded):
     bad = cluster.work(mailer(threaded=threaded, tone=(str, ...)).agent, workers=3)

@@ -104,6 +104,7 @@ def test_workers_and_nodes_agree_on_the_key() -> None:
     assert OUTPUT_KEY == core_output.OUTPUT_KEY
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "replaced"), [("waits", 0), ("retry", 1)])
 async def test_every_reader_gets_the_full_text(cluster, kind: str, replaced: int) -> None:
     cluster.work(agent)

@@ -58,6 +58,7 @@ async def test_one_attempt_means_one_call(cluster, name):
     assert (len(calls), (await get(cluster, task_id)).state) == (1, TaskState.DEAD)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "own",
     [
@@ -255,6 +256,7 @@ nodes:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_paused", [False, True])
 @pytest.mark.parametrize("padding", ["", "x" * 2_000], ids=["in memory", "on disk"])
 async def test_the_nodes_of_a_workflow_file(cluster, is_paused, padding):

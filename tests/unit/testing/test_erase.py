@@ -168,6 +168,7 @@ async def test_a_running_parent_of_others_is_not_broken(cluster: LocalCluster) -
     assert (await erase(cluster, f"--run {batch.task_id}"))["counts"] == {"tasks": 2}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_worker", [True, False])
 async def test_cleanup_gets_its_grace(
     cluster: LocalCluster, capsys: pytest.CaptureFixture[str], has_worker: bool

@@ -165,6 +165,7 @@ async def test_an_operators_rerun_keeps_the_message_that_was_charged() -> None:
         assert json.loads(await tasks.result(task.task_id)) == [1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"max_journal_entries": 12}, {"max_journal_bytes": 8_000}])
 async def test_fetches_leave_the_whole_journal_to_steps(limit: dict[str, int]) -> None:
     agent = Agent()

@@ -113,6 +113,7 @@ async def test_the_model_is_blamed_although_other_steps_follow_it(cluster) -> No
     assert "after the recorded outcome of ask_model (entry 1): JSONDecodeError" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "in_step", "entry"),
     [
@@ -234,6 +235,7 @@ async def test_the_guide_recovers_its_run(cluster) -> None:
     assert await app.report.handle(task_id).result() == ["moon", "tides", "sun"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("root", ["report", "pipeline", "publish"])
 async def test_the_retry_of_a_child_names_the_command_for_its_parent(cluster, capsys, root) -> None:
     app, topics = FanOut(), TOPICS[:1]

@@ -225,6 +225,7 @@ async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster
     assert await cluster.client.boards.of_workflow("w").get("total") == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0.5, 5])
 async def test_a_write_from_before_the_upgrade_is_copied_with_a_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, seconds: float

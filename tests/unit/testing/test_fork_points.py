@@ -225,6 +225,7 @@ async def test_a_new_payload_replaces_the_input_of_a_restart(cluster: LocalClust
     assert await fork.result() == [5, "A", 7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep", [True, False])
 @pytest.mark.parametrize("is_read", [True, False])
 async def test_a_copied_signal_does_not_approve_another_text(

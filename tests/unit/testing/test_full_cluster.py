@@ -86,6 +86,7 @@ async def test_new_work_is_rejected_while_running_tasks_finish() -> None:
         assert "keys" in dict(memory.used_by)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("full_after_s", [0.5, 4.5])
 async def test_without_a_reserve_a_task_waits_and_keeps_its_only_attempt(
     monkeypatch: pytest.MonkeyPatch, full_after_s: float

@@ -18,6 +18,7 @@ async def cluster():
         yield cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_node", [False, True])
 @pytest.mark.parametrize("root_holds", [False, True])
 async def test_a_child_may_repeat_a_label_that_its_parent_inherited(cluster, root_holds, is_node):

@@ -77,6 +77,7 @@ async def test_an_edited_workflow_budget(cluster, caplog, is_wrong):
     assert ("but its runs get 100" in caplog.text) == is_wrong
 
 
+@pytest.mark.slow
 @both_ways
 async def test_a_renamed_subscription(cluster, warned, is_wrong):
     await cluster.client.topics.publish("orders", 1)
@@ -236,6 +237,7 @@ async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warne
     assert caplog.text.count("a failed item is null too") == is_wrong
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("where", ["argument", "arguments", "result", "step"])
 async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):

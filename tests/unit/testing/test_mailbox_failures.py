@@ -113,6 +113,7 @@ async def test_large_values_outlive_the_purged_instance(shop: Shop, size: int) -
     assert await shop.add("jam") == [size, size + 8, "jam"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("early", [[], ["milk"]])
 async def test_an_agent_moves_to_its_new_queue(cluster: LocalCluster, early: list[str]) -> None:
     old, new = Shop(cluster), Shop(cluster, "fast")
@@ -168,6 +169,7 @@ async def test_a_retry_does_not_repeat_a_consumed_dead_letter(
     assert await shop.add("jam") == ["tea", *items, "jam"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [[], ["tea"]])
 async def test_a_redrive_of_the_queue_handles_each_message_once(
     shop: Shop, before: list[str]
@@ -359,6 +361,7 @@ async def test_a_redrive_repeats_an_effect_only_on_request(shop: Shop) -> None:
     assert shop.charges == ["paid", "paid"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_thread", [False, True])
 async def test_a_step_with_a_key_is_a_side_effect(cluster: LocalCluster, in_thread: bool) -> None:
     agent, shop, keys = Agent(), Shop(cluster), list[str]()

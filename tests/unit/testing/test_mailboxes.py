@@ -246,6 +246,7 @@ async def test_a_gather_waits_for_many_mailboxes(cluster: LocalCluster, count: i
     assert await handle.result(timeout_ms=20_000) == list(range(count))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["return", "restart", "receive", "die"])
 async def test_a_message_that_a_cancelled_call_took_is_not_lost(
     cluster: LocalCluster, then: str

@@ -187,6 +187,7 @@ async def test_calls_that_need_several_reports_keep_their_charges(cluster, monke
     assert booked == [(("tokens", USED),)] * 130
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ends", "spent"),
     [([], 500), (["rejected"], 0), (["billed"], USED), (["rejected", "unknown"], 500)],

@@ -220,6 +220,7 @@ async def test_a_queued_workflow_keeps_signals_and_obeys_operators(cluster: Loca
     assert kinds.index("QUEUED") < kinds.index("ADMITTED") < kinds.index("OPENED")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("strategy", "limit", "done"),
     [

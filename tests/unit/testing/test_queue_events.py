@@ -200,6 +200,7 @@ async def test_the_signal_of_an_adapter_is_an_approval(cluster, count):
         assert await story(cluster) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("end", "expected"),
     [

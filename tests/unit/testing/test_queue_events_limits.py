@@ -78,6 +78,7 @@ async def test_events_stay_in_their_namespace_and_within_its_quota():
         assert await published(cluster.client) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("through", ["itself", "child", "workflow", "approval"])
 @pytest.mark.parametrize("queue", ["q", "notifiers"])
 async def test_a_failing_notifier_causes_no_loop(queue, through):
@@ -186,6 +187,7 @@ async def test_an_invalid_topic_is_refused(cluster, topic):
         Agent(events_topic=topic)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minutes", [0, 30])
 async def test_erasure_reaches_events_their_dead_letters_and_their_notifiers(minutes):
     app = Agent(events_topic="events")

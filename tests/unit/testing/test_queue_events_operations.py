@@ -260,6 +260,7 @@ async def test_a_block_that_needs_more_than_is_left_publishes_the_budget(by):
         assert await story(cluster) == ["budget.exhausted usd"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("through", ["agent", "child", "workflow", "topic"])
 async def test_a_failing_receiver_of_a_notifiers_message_causes_no_loop(through):
     app, handled = Agent(events_topic="events"), set()

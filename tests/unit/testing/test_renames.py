@@ -174,6 +174,7 @@ async def test_an_alias_takes_the_data_along_for_good(app, is_recorded):
     assert await unowned_data(app.client) == []
 
 
+@pytest.mark.slow
 async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
     old = app.agent
     await app.start(new := app.build("charge", aliases=["bill"]))
@@ -302,6 +303,7 @@ async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_reco
     app.check()
 
 
+@pytest.mark.slow
 async def test_a_rename_is_held_back_while_the_old_workers_still_run(app, logged):
     old = app.agent
     await app.start(app.build("charge"))
@@ -358,6 +360,7 @@ async def test_another_application_is_not_held_back(app, queue, is_running):
     assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
 
 
+@pytest.mark.slow
 async def test_a_namesake_in_another_application_never_gets_the_data(app):
     await app.workers.stop()
     other = type(app)(app.cluster)
@@ -366,6 +369,7 @@ async def test_a_namesake_in_another_application_never_gets_the_data(app):
     assert other.ledger == ([] if isinstance(app, Subscriber | Schedule) else [1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Chat, Webhook])
 async def test_one_program_serves_several_queues(cluster, kind):
     deployments = {queue: kind(cluster) for queue in "abc"}
@@ -377,6 +381,7 @@ async def test_one_program_serves_several_queues(cluster, kind):
     assert await unowned_data(cluster.client) == []
 
 
+@pytest.mark.slow
 async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     assert await unowned_data(app.client) == []
     await app.workers.stop()
@@ -463,6 +468,7 @@ async def test_many_workers_start_together_and_restarts_write_nothing(cluster):
     assert (await cluster.client.topics.get(records.TOPIC)).last_offset == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("junk", [b"\xff", [], {"owners": [[1, 2, 3, 4, 5]]}, {"owners": [[]]}])
 async def test_a_damaged_record_only_makes_the_rules_stricter(cluster, junk):
     app = Subscriber(cluster)
@@ -521,6 +527,7 @@ def suggested_name(app, *args, **options):
     return {option: name}
 
 
+@pytest.mark.slow
 async def test_a_switch_to_strict_with_the_suggested_name_keeps_the_data(app):
     named = suggested_name(app)
     assert named == {app.option: app.stored}
@@ -550,6 +557,7 @@ async def test_a_switch_to_strict_is_held_back_if_the_data_has_another_name(app,
     app.check()
 
 
+@pytest.mark.slow
 async def test_a_strict_declaration_starts_with_the_name_that_it_passes(app):
     await app.workers.stop()
     other = type(app)(app.cluster)

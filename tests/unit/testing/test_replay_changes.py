@@ -435,6 +435,7 @@ async def test_a_step_renamed_in_a_branch_parks_the_run_before_its_parent_acts(a
 # ---- operators
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("how", "result"), [("keep", "Dear Ann"), ("rerun", "Hi Ann")])
 async def test_other_content_for_an_approval_needs_an_operator(app, how, result):
     async def body(ctx, greeting):

@@ -130,6 +130,7 @@ async def test_a_loop_that_repeats_its_saved_round_replays_it(app):
     assert app.calls == ["pay 0", "pay 1", "pay 2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_change", ["park", "rerun"])
 @pytest.mark.parametrize("is_distinct", [True, False])
 async def test_no_round_reuses_an_approval(app, warnings, is_distinct, on_change):

@@ -79,6 +79,7 @@ async def replayed(cluster, error):
     return caught[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "error",
     [

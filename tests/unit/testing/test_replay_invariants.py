@@ -215,6 +215,7 @@ async def test_another_key_does_not_replace_the_text_that_was_approved(app, edit
 SEND = 'await ctx.send("editors", text)'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("edit", "ledger"),
     [
@@ -303,6 +304,7 @@ async def test_a_lambda_that_has_not_run_does_not_get_a_removed_ones_outcome(app
     assert await app.result() == "reply to refund? 2"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "edit",
     [
@@ -367,6 +369,7 @@ async def test_a_checkpoint_does_not_excuse_a_rejection_that_the_run_has_skipped
     assert not app.ledger
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rename", [("child", "cashier"), ("pay", "transfer", '"k1"', '"k2"')])
 async def test_keep_serves_an_inserted_effect_together_with_a_later_rename(app, rename):
     await app.start("""

@@ -16,6 +16,7 @@ async def app(cluster):
     return Deploys(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rest", ["send", "write", "compose"])
 async def test_a_loop_may_skip_the_calls_that_followed_its_checkpoint(app, rest):
     async def body(ctx):
@@ -84,6 +85,7 @@ def with_one_pool(ctx, app, logged):
         list(pool.map(ctx.step, [app.pay, app.log], ["a", "paid"]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", [with_background_task, with_two_pools, with_one_pool])
 async def test_removed_steps_do_not_hinder_branches_after_the_commitment(app, handler):
     await app.deploy(handler, app, "ab")

@@ -258,6 +258,7 @@ async def test_the_commands_of_the_manual(client, monkeypatch):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "error"),
     [

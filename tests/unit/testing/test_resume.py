@@ -482,6 +482,7 @@ async def test_a_loop_over_a_workflow_continues(cluster: LocalCluster, shop: Sho
     assert (await handle.result(), shop.runs) == (3, {0: 1, 1: 2, 2: 1})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["redrive", "fork", "cancel"])
 async def test_a_resume_and_a_fork_wait_for_the_key(
     cluster: LocalCluster, shop: Shop, how: str

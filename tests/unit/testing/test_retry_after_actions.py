@@ -161,6 +161,7 @@ async def test_nor_is_one_that_failed_at_level_9(monkeypatch):
         await check_stays_dead(cluster, run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reaction", "count"), [("effect", 2), ("step", 1)])
 async def test_the_explanation_warns_and_names_commands_that_work(cluster, reaction, count):
     run, shell = await dead_order(cluster, reaction), Shell(cluster.client.endpoints)

@@ -149,6 +149,7 @@ async def hedged(ctx: Context) -> str:
     return await ctx.call(leaf.options(hedge_after_ms=1_000), "a", 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("parent", [in_a_thread, hedged])
 async def test_other_forms_of_a_call_recover_too(cluster, parent):
     down.add("a")

@@ -43,6 +43,7 @@ async def test_concurrent_steps_share_their_looks(signals):
     assert signals.looks <= 2 * (RUNS + STEPS)  # an attempt looks when it begins and ends
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("durable_output", [False, True])
 @pytest.mark.parametrize("victim", range(3))
 async def test_a_step_that_a_signal_cuts_short_is_not_recorded(signals, victim, durable_output):

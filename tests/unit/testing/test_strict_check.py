@@ -153,6 +153,7 @@ async def test_a_run_that_has_only_begun_to_wait_is_checked(cluster, tmp_path):
     assert await continued(app, "signal") == "parked"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strict", [True, False])
 async def test_a_dead_run_fails_the_check_only_if_it_is_strict(cluster, tmp_path, strict):
     app = await started(cluster, tmp_path, "dead", strict=strict)

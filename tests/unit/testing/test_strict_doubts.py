@@ -104,6 +104,7 @@ DOUBTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize("text", DOUBTS)
 async def test_a_possibly_wrong_result_stops_only_a_strict_run(cluster, text, strict):

@@ -184,6 +184,7 @@ async def test_a_redelivery_does_not_supersede_a_newer_event(cluster):
     assert shop.seen == [Push("a", 2)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["body", "send"])
 async def test_a_large_body(cluster, kind):
     shop, text = Shop(), "x" * 1_100_000
@@ -220,6 +221,7 @@ async def test_refusals_are_logged_within_a_limit(cluster):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", TARGETS)
 async def test_json_that_cannot_be_stored_is_no_server_error(cluster, kind):
     app = endpoint(await Shop().target(cluster, kind))
@@ -308,6 +310,7 @@ async def test_an_older_cluster_accepts_nothing():
         assert not await client.queues.list()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", TARGETS[1:])
 async def test_the_rights_of_a_submitter_suffice(kind):
     async with LocalCluster(roles=["worker", "submitter"]) as cluster:

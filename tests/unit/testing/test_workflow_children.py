@@ -196,6 +196,7 @@ async def test_a_child_outlasts_its_retention_while_it_may_be_undone(
         await cluster.client.workflows.get("w2/leaf")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of_workflows", [False, True])
 @pytest.mark.parametrize(("tolerate", "state"), [(0, "failed"), (0.4, "completed")])
 async def test_a_map_finishes_all_items(

@@ -70,6 +70,7 @@ def test_yaml_beyond_a_limit_is_one_mistake(args: str, cause: str) -> None:
     assert cause in message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "nodes",
     [

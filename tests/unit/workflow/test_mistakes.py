@@ -313,6 +313,7 @@ NODES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "place", "said"), [one[1:] for one in NODES], ids=[o[0] for o in NODES]
 )

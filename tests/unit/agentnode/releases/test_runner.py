@@ -176,6 +176,7 @@ def family(unit, *, child="pay", pause_ms=0):
     return agent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("child", ["pay", "renamed"])
 async def test_later_children_get_the_code_of_their_parent(site, child):
     await site.deploy(family("cents"))
@@ -364,6 +365,7 @@ async def test_a_retired_release_parks_its_runs_for_an_operator_to_resolve(site)
         await site.client.deployments.retire("latest")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "reason"),
     [
@@ -381,6 +383,7 @@ async def test_a_release_that_must_not_start_parks_its_runs_after_one_try(site, 
     assert (len(site.keeper.processes), ledger) == (1, ["brief"] * 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tampering", ["altered", "swapped", "deleted"])
 async def test_a_user_who_writes_blobs_cannot_change_the_code_of_a_run(site, tampering):
     old = await site.deploy(shop("brief"))
@@ -505,6 +508,7 @@ async def locked_out(site):
     return task
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strict", [True, False])
 async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block(site, strict):
     await site.deploy(locking("brief", strict=strict))

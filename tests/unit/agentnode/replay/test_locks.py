@@ -140,6 +140,7 @@ async def fleet(request, cluster):
 # ---- it is held until the block ends
 
 
+@pytest.mark.slow
 @sampled(both_kinds, both_fleets)
 async def test_a_failed_attempt_keeps_the_lock_for_its_retry(fleet, body):
     world.outages["write"] = 1
@@ -187,6 +188,7 @@ async def test_runs_and_clients_share_one_queue(fleet):
     assert (world.value, await fleet.states(last)) == (2, "COMPLETED")
 
 
+@pytest.mark.slow
 async def test_readers_share_it_and_a_writer_waits_for_them(fleet):
     async def body(ctx, who):
         async with ctx.lock("index", shared=who != "writer"):
@@ -202,6 +204,7 @@ async def test_readers_share_it_and_a_writer_waits_for_them(fleet):
     assert await fleet.states(a, b, writer, late) == " ".join(["COMPLETED"] * 4)
 
 
+@pytest.mark.slow
 @sampled(pytest.mark.parametrize("branches", [3, 20]), both_fleets)
 async def test_the_branches_of_one_run_exclude_each_other(fleet, branches):
     async def body(ctx):
@@ -370,6 +373,7 @@ async def test_a_failed_branch_does_not_hold_up_its_sibling(fleet):
     assert await (await fleet.start(fleet.task(body))).result() == [False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0, 5])
 async def test_a_cancelled_request_leaves_the_queue(fleet, seconds):
     async def body(ctx):
@@ -459,6 +463,7 @@ async def test_a_block_that_an_operator_has_skipped_is_released(cluster):
 # ---- wait_ms
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait_ms", [0, 5_000])
 async def test_wait_ms_bounds_the_wait_and_a_retry_asks_again(fleet, wait_ms):
     async def body(ctx):
@@ -495,6 +500,7 @@ async def test_a_timeout_that_was_handled_replays(fleet):
 # ---- tokens
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 async def test_each_claim_renews_the_token(fleet, shared):
     async def put(grant: TaskLockGrant, value: str) -> None:
@@ -553,6 +559,7 @@ async def was_released(fleet, handle):
 losses = pytest.mark.parametrize("lose", [died, was_cancelled, was_released])
 
 
+@pytest.mark.slow
 @losses
 async def test_a_run_takes_its_lock_again_if_it_has_had_no_other_holder(fleet, lose):
     handle = await fleet.start(fleet.task(add), True)
@@ -563,6 +570,7 @@ async def test_a_run_takes_its_lock_again_if_it_has_had_no_other_holder(fleet, l
     assert (await fleet.states(handle), world.log) == ("COMPLETED", ["read", "write"])
 
 
+@pytest.mark.slow
 @sampled(losses, both_kinds, both_fleets)
 async def test_after_another_holder_it_parks_until_the_block_is_run_again(fleet, lose, body):
     handle = await fleet.start(task := fleet.task(body), True)
@@ -643,6 +651,7 @@ async def test_a_waiter_that_was_cancelled_queues_again_on_a_retry(fleet):
     assert world.value == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_pool", [False, True])
 async def test_a_retry_from_a_step_of_a_released_block_parks(fleet, in_pool, monkeypatch):
     monkeypatch.setattr("agentnode.replay.locks._REPLAY_S", 0.05)
@@ -698,6 +707,7 @@ async def test_a_block_that_was_added_does_not_replay_an_earlier_read(cluster, b
 # ---- deadlocks
 
 
+@pytest.mark.slow
 async def test_one_run_of_a_deadlock_fails_with_the_cycle(fleet):
     async def body(ctx, names):
         async with ctx.lock(names[0]):
@@ -715,6 +725,7 @@ async def test_one_run_of_a_deadlock_fails_with_the_cycle(fleet):
     ) in await fleet.why(c)
 
 
+@pytest.mark.slow
 async def test_a_holder_that_awaits_something_else_is_no_deadlock(fleet):
     async def slow_add(ctx):
         async with ctx.lock("counter"):
@@ -746,6 +757,7 @@ async def test_nor_is_a_thread_that_does(fleet):
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
 
 
+@pytest.mark.slow
 async def test_a_deadlock_is_found_when_a_writer_reaches_the_head_of_the_queue(fleet):
     """The last reader waits behind a client, which gives up, and a reader, which is admitted."""
 
@@ -790,6 +802,7 @@ async def test_a_branch_that_can_proceed_is_no_deadlock(fleet):
     assert await fleet.states(*handles) == "COMPLETED COMPLETED"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
 async def test_a_block_inside_another_of_the_same_lock_is_a_deadlock(fleet, shared):
     def body(ctx):

@@ -38,6 +38,7 @@ def refusal(shell):
     return message
 
 
+@pytest.mark.slow
 async def test_each_entry_has_the_files_that_its_call_left(fleet, files, shell):
     async def body(ctx):
         async def outer(root):
@@ -72,6 +73,7 @@ async def test_each_entry_has_the_files_that_its_call_left(fleet, files, shell):
     assert "commit" not in await shell(f"coord history get {handle.task_id}")
 
 
+@pytest.mark.slow
 async def test_only_the_steps_that_count_are_in_the_latest_files(fleet, files, refusal, shell):
     async def body(ctx):
         async with ctx.workspace() as root:
@@ -111,6 +113,7 @@ async def test_a_failed_step_is_taken_out_of_its_group(fleet, files):
     assert await files(handle) == {"a": "a"}
 
 
+@pytest.mark.slow
 async def test_workspaces_are_chosen_and_no_file_is_replaced(
     fleet, files, refusal, shell, tmp_path
 ):

@@ -61,6 +61,7 @@ async def test_a_crash_at_any_point_leaves_the_same_files(body, strict, disk, sa
     assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
+@pytest.mark.slow
 @sampled(both_kinds, both_fleets)
 async def test_a_repeated_step_does_not_find_what_it_wrote(fleet, body):
     world.outages["3"] = 2
@@ -133,6 +134,7 @@ async def three_steps(ctx):
         return await ctx.step(contents, root)
 
 
+@pytest.mark.slow
 async def test_a_retry_from_a_step_keeps_the_files_of_a_later_effect(fleet):
     world.outages["3"] = 1
     handle = await fleet.start(fleet.task(in_coroutine, attempts=1), False)
@@ -202,6 +204,7 @@ async def test_paths_in_arguments_outcomes_and_keys_move_with_the_run(fleet, dis
     assert world.ran == ["1", *["read"] * 4]
 
 
+@pytest.mark.slow
 async def test_a_replay_without_a_new_step_restores_nothing(fleet):
     async def body(ctx):
         async with ctx.workspace(setup=lambda root: world.ran.append("setup")) as root:
@@ -217,6 +220,7 @@ async def test_a_replay_without_a_new_step_restores_nothing(fleet):
     assert (await fleet.result(handle), world.ran) == ({"a": "1"}, ["1", "setup"])
 
 
+@pytest.mark.slow
 async def test_setup_rebuilds_what_is_ignored(fleet):
     async def install(root):
         append(root, "node_modules/lib", "rebuilt from " + (root / "package").read_text())
@@ -249,6 +253,7 @@ def shell(root: Path, command: str) -> str:
     return subprocess.check_output(command, shell=True, cwd=root, text=True)
 
 
+@pytest.mark.slow
 async def test_subprocesses_and_threads_use_the_directory(fleet):
     def body(ctx):
         with ctx.workspace() as root, ThreadPoolExecutor(3) as pool:
@@ -261,6 +266,7 @@ async def test_subprocesses_and_threads_use_the_directory(fleet):
     assert await fleet.result(handle) == "hi\nxyzempty\n"
 
 
+@pytest.mark.slow
 async def test_inner_steps_record_their_changes_before_the_outer_one_ends(fleet):
     async def body(ctx):
         async def outer(root):
@@ -280,6 +286,7 @@ async def test_inner_steps_record_their_changes_before_the_outer_one_ends(fleet)
     assert (await fleet.result(handle), "".join(world.ran)) == ({"a": "123"}, "1223")
 
 
+@pytest.mark.slow
 async def test_a_changed_step_does_not_run_on_the_files_of_later_ones(fleet):
     async def body(ctx, first="1"):
         async with ctx.workspace() as root:
@@ -328,6 +335,7 @@ def refer(root: Path) -> None:
     (root / "run").chmod(0o500)
 
 
+@pytest.mark.slow
 async def test_paths_in_links_and_text_files_move_with_the_files(fleet, disk, monkeypatch):
     @fleet.agent.task()
     async def child(ctx: Context, files: FileSnapshot) -> str:

@@ -20,6 +20,7 @@ from tests.support.cross_products import sampled
 from tests.support.workspaces import append, both_fleets, contents, world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "use",
     [
@@ -119,6 +120,7 @@ async def test_a_child_may_get_output_that_mentions_the_workspace(fleet):
     assert await fleet.result(await fleet.start(body)) == "read"
 
 
+@pytest.mark.slow
 @sampled(
     pytest.mark.parametrize(
         ("options", "message"),
@@ -143,6 +145,7 @@ async def test_a_wrong_argument_is_not_retried(fleet, options, message):
     assert world.ran == ["attempt"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "value"), [("BYTES", "1KiB"), ("FILES", "2")])
 async def test_a_tree_above_a_limit_loses_no_earlier_state(fleet, monkeypatch, limit, value):
     async def body(ctx):
@@ -163,6 +166,7 @@ async def test_a_tree_above_a_limit_loses_no_earlier_state(fleet, monkeypatch, l
     assert world.ran.count("1") == 1
 
 
+@pytest.mark.slow
 async def test_a_run_waits_for_disk_space_without_using_attempts(fleet, monkeypatch):
     async def body(ctx):
         async with ctx.workspace() as root:
@@ -222,6 +226,7 @@ def cat(root):
     return subprocess.check_output(["cat", "a"], cwd=root)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("read", [lambda root: (root / "a").read_text(), os.listdir, cat])
 async def test_a_step_may_not_read_what_its_inner_step_then_changes(fleet, read):
     async def body(ctx):
@@ -262,6 +267,7 @@ def installing(folder, **options):
     return body
 
 
+@pytest.mark.slow
 @sampled(
     pytest.mark.parametrize(
         ("folder", "ignore"), [(".venv", ...), ("ui/node_modules", [..., "*.o"])]
@@ -306,6 +312,7 @@ async def test_dependencies_in_an_empty_workspace_stop_the_run_despite_a_setup(f
     assert "no stored files" in await fleet.error(await fleet.start(body))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_context", [True, False])
 async def test_the_threads_of_a_step_need_its_context_to_make_steps(fleet, has_context):
     def body(ctx):

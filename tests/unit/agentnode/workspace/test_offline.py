@@ -91,6 +91,7 @@ async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, mo
     assert "are no longer stored" in answer.text
 
 
+@pytest.mark.slow
 async def test_an_error_with_a_path_is_the_same_error(fleet):
     fleet.agent, parent = application(fleet.strict)
     handle = await fleet.start(parent)

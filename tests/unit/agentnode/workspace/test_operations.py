@@ -131,6 +131,7 @@ async def test_files_of_another_queue_need_a_workflow_or_a_permission(secured):
     assert await secured.result(await secured.start(take, files)) == {"code": "bug"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("granted", [[], ["write lock:*"], ["write lock:*", "read key:*"]])
 async def test_a_refusal_names_the_permissions_of_a_named_workspace(secured, granted):
     needed = ["read,write key:workspaces/chat%2F7/*", "write lock:workspaces/chat/7"]
@@ -230,6 +231,7 @@ async def test_a_named_workspace_is_erased_with_its_only_writers(fleet, seconds)
     assert await run(turn, "bobby", "a", "") == {"notes": "his"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loses_record", [False, True])
 async def test_a_shared_workspace_is_reported_and_an_operator_deletes_it(fleet, loses_record):
     turn, shell = turns(fleet), Shell(fleet.cluster.client.endpoints)

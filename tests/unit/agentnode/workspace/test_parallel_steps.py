@@ -35,6 +35,7 @@ async def in_process(root, name, text, seconds):
         raise ConnectionError(text)
 
 
+@pytest.mark.slow
 async def test_a_finished_step_does_not_record_half_of_another(fleet):
     body = gathering((append_slowly, "a", "1", 4), (in_process, "b", "2", 20))
     handle = await fleet.start(body, seconds=10)
@@ -194,6 +195,7 @@ async def test_a_draining_worker_records_an_effect_that_was_waiting(fleet):
     assert await fleet.result(handle) == {"a": "1", "b": "2"}
 
 
+@pytest.mark.slow
 async def test_a_step_that_waits_for_a_held_outcome_is_reported(fleet, capsys):
     written = asyncio.Event()
 
@@ -212,6 +214,7 @@ async def test_a_step_that_waits_for_a_held_outcome_is_reported(fleet, capsys):
     written.set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing", "12")
 async def test_a_file_that_a_subprocess_may_share_is_not_taken_back_alone(fleet, failing):
     world.outages[failing] = 1

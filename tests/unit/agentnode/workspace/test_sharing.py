@@ -30,6 +30,7 @@ def plain_turn(ctx, text):
         return ctx.step(contents, root)
 
 
+@pytest.mark.slow
 @sampled(pytest.mark.parametrize("body", [turn, plain_turn]), both_fleets)
 async def test_runs_take_turns_in_a_named_workspace(fleet, body):
     task = fleet.task(body)
@@ -62,6 +63,7 @@ async def test_a_crash_at_any_point_adds_a_turn_once(disk, sample):
     assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
+@pytest.mark.slow
 async def test_a_restart_keeps_only_named_workspaces(fleet):
     @fleet.agent.task()
     async def rounds(ctx: Context, number: int):
@@ -75,6 +77,7 @@ async def test_a_restart_keeps_only_named_workspaces(fleet):
     assert await fleet.result(await fleet.start(rounds, 1)) == [{"a": "123"}, {"a": "3"}]
 
 
+@pytest.mark.slow
 async def test_children_try_fixes_and_the_parent_takes_one(fleet):
     @fleet.agent.task()
     async def attempt(ctx: Context, files: FileSnapshot, fix: str) -> FileSnapshot:
@@ -98,6 +101,7 @@ async def test_children_try_fixes_and_the_parent_takes_one(fleet):
     assert await fleet.result(handle) == {"code": "bug4!"}
 
 
+@pytest.mark.slow
 async def test_a_snapshot_of_a_purged_task_is_an_error(fleet):
     @fleet.agent.task()
     async def take(ctx: Context, _: None) -> FileSnapshot:

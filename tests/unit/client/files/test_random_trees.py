@@ -57,6 +57,7 @@ def change(rng: random.Random, root: Path) -> None:
         os.utime(rng.choice(files), ns=(0, rng.randrange(-(10**18), 2 * 10**18)))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_threads")
 @pytest.mark.parametrize(
     "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 60))]

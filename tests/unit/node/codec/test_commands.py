@@ -198,6 +198,7 @@ def test_numbers_are_for_ever() -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "message", "expected"), all_samples())
 def test_every_field_arrives(kind: CommandKind, message: Message, expected: Command) -> None:
     data = bytes_of(message)
@@ -241,6 +242,7 @@ def _gather(message: Message, known: set[FieldDescriptor], given: set[FieldDescr
                 _gather(part, known, given)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", CommandKind, ids=lambda kind: kind.name)
 def test_an_empty_message_is_a_command_without_identity(kind: CommandKind) -> None:
     command, identity = decode_request(kind, b"")

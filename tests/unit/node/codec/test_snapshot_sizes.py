@@ -60,6 +60,7 @@ def test_rows_of_all_documented_sizes(rows: list[NamedRow]) -> None:
     assert max(map(len, chunks)) <= CHUNK_BOUND
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [0, 1, 64, 1_000])
 def test_large_values_behind_small_ones(before: int) -> None:
     """What rows were like so far says nothing of the next one."""
@@ -116,6 +117,7 @@ def pieces() -> list[bytes]:
     return list(chunks_of([("a", LARGE)]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [0, 1, -3, -2])
 def test_a_lost_piece(pieces: list[bytes], lost: int) -> None:
     chunks = list(pieces)

@@ -52,6 +52,7 @@ def labels(count: int) -> dict[str, str]:
     return {f"k{n}": "v" for n in range(count)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "reason", "field", "message"),
     [

@@ -49,6 +49,7 @@ async def test_a_batch_is_stored_in_blocks(client, monkeypatch) -> None:
     assert stored == [MAX_TASKS, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7, MAX_TASKS, 1_000])
 async def test_pages_may_end_inside_a_block(client, limit: int) -> None:
     await submit(client, 100)

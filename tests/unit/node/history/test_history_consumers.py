@@ -144,6 +144,7 @@ def test_an_erasure_outdates_only_the_segments_that_it_changes(store: Store) -> 
     assert [segment.version for _, segment in store.newest_first()] == versions
 
 
+@pytest.mark.slow
 def test_a_conversation_moves_with_its_chunks(store: Store) -> None:
     add_turns(store, range(10, 50, 10))
     flood(store, range(50, 100, 2))
@@ -180,6 +181,7 @@ class Crash(BaseException):
     pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_moved", [False, True])
 def test_a_crash_while_runs_move_neither_loses_nor_repeats_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_moved: bool

@@ -59,6 +59,7 @@ def fill(source: Store, target: Store, most_pages: int = 1_000) -> int:
     return sent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["snapshot", "overload"])
 def test_a_copy_resumes_after_a_restart_without_duplicates(source, target, reason) -> None:
     write(target, row(10), row(20))

@@ -50,6 +50,7 @@ async def test_calls_and_streams_may_be_compressed(algorithm: grpc.Compression, 
         assert [one.value for one in found.kvs] == [b"v" * size] * 2
 
 
+@pytest.mark.slow
 @each_algorithm
 async def test_anonymous_calls_may_be_compressed(algorithm: grpc.Compression) -> None:
     async with secured_node() as secured:

@@ -109,6 +109,7 @@ def test_the_quantile_is_interpolated_like_that_of_prometheus(fast, slow, p90_s)
     assert delays.quantile_s(0.9) == 10, "the highest bound"
 
 
+@pytest.mark.slow
 @on_virtual_time
 @pytest.mark.parametrize(("load", "verdict"), [(0.5, "ok"), (1.5, "warning")])
 async def test_the_doctor_sees_a_leader_whose_event_loop_is_saturated(

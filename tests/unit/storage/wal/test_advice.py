@@ -201,6 +201,7 @@ CASES = sorted(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("operation", "ending", "number"), CASES)
 def test_each_error_is_told_with_its_own_advice(
     used: Path, operation: str, ending: str, number: int

@@ -146,6 +146,7 @@ def test_drop_before_knows_what_a_reset_wrote() -> None:
     assert wal.drop_before(102) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("free", range(0, 1200, 7))
 def test_a_full_disk_keeps_nothing_of_the_failed_call(free: int) -> None:
     disk = SimDisk()

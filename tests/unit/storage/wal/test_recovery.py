@@ -157,6 +157,7 @@ def test_every_bit_flip_of_the_last_record_recovers_to_before_it(kind: str, room
         assert recovered(copy) == [*entries(1, 3), *entries(4, 1, term=9)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", [0, 700])
 @pytest.mark.parametrize("each_synced", [True, False])
 def test_every_bit_flip_before_the_last_record_is_damage(each_synced: bool, room: int) -> None:

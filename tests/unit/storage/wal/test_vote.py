@@ -167,6 +167,7 @@ def test_every_bit_flip_and_every_truncation_of_an_older_file_is_damage() -> Non
         loaded(disk)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kill_first", [False, True])
 @pytest.mark.parametrize("in_place", [False, True])
 def test_a_crash_at_every_change_leaves_the_old_vote_or_the_new(
@@ -196,6 +197,7 @@ def test_a_crash_at_every_change_leaves_the_old_vote_or_the_new(
     assert point == (5 if in_place else 6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("which", [0, 1])
 def test_a_copy_that_rots_before_or_while_the_next_vote_is_stored(which: int) -> None:
     """Wherever it crashes: never an older vote than the last that was acknowledged."""

@@ -32,6 +32,7 @@ def in_thread(ctx, how):
     return ctx.step(ask, how)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [in_coroutine, in_thread])
 @pytest.mark.parametrize(("strict", "how"), [(True, ""), (False, ""), (True, "swallow")])
 async def test_the_task_suspends_and_uses_up_no_attempt(app, body, strict, how):

@@ -68,6 +68,7 @@ async def inside_a_step(ctx: Context) -> str:
     return await ctx.step(outer)
 
 
+@pytest.mark.slow
 @sampled(
     pytest.mark.parametrize(
         "handler",

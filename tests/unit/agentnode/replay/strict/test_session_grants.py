@@ -124,6 +124,7 @@ def warnings_in(logs):
     return [one["event"] for one in logs if "ctx.lock" in one["event"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", WRONG, ids=name_of)
 async def test_a_strict_run_stops_before_the_call_and_frees_the_grant(app, case):
     await app.deploy(*case, seconds=5)
@@ -223,6 +224,7 @@ async def result_after_steps(ctx):
     return Result(written, releases=[await ctx.client.locks.acquire("door")])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "body",
     [

@@ -46,6 +46,7 @@ async def calls(ctx, *names):
             await ctx.step({"write": write, "check": check}[name], argument)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", [post, blocking_post])
 async def test_an_old_verdict_never_passes_a_new_draft(app, handler):
     await app.deploy(handler, "brief")
@@ -59,6 +60,7 @@ async def test_an_old_verdict_never_passes_a_new_draft(app, handler):
     assert world.ledger == ["write brief", "check write brief", "publish write brief"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("new", "reason"),
     [
@@ -336,6 +338,7 @@ async def test_keep_covers_the_later_calls_of_a_changed_loop(app):
     assert await app.result() == ["write old 0", "write old 1", "write old 2", "write new"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("new", "added"),
     [(["check z", "write a", "once b"], ["check z"]), (["once b"], []), (["write a"], [])],
@@ -378,6 +381,7 @@ async def test_a_fork_continues_from_an_entry(app):
 # ---- the choice of the rules
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("began_strict", [False, True])
 async def test_a_run_keeps_the_rules_that_it_began_with(app, began_strict):
     async def keyed(ctx, prompt):

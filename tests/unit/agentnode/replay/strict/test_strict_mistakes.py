@@ -377,6 +377,7 @@ class Crawl:
         return await slowly(f"page {page}", 3 + page / 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filled", ["pages", "count"])
 @pytest.mark.parametrize("limit", ["semaphore", "sleep", "none"])
 async def test_siblings_may_not_fill_the_data_of_a_branch_that_waits(app, limit, filled):

@@ -111,6 +111,7 @@ async def test_a_timeout_in_a_slow_replay_replays_again(app):
     assert (await app.result(), world.ledger, is_slow) == ("a", ["a"], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [threading.Lock, threading.RLock, threading.Semaphore])
 @pytest.mark.parametrize("is_inside", [False, True])
 async def test_a_lock_belongs_inside_the_step(app, kind, is_inside):

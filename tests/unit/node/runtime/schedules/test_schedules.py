@@ -89,6 +89,7 @@ async def test_a_redeploy_keeps_the_pause_and_the_counters(cluster):
     assert (await schedules.get("report")).started == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("overlap", "expected"),
     [
