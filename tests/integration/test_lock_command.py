@@ -66,10 +66,13 @@ async def test_a_suspended_holder_leaves_nothing_running_beside_the_next_one() -
         os.kill(process.pid, signal.SIGSTOP)
         async with Client(node.address) as client:
             assert await client.locks.acquire("l", wait_ms=30_000) is not None
-            running = [pid for pid in working if is_running(pid)]
-            assert not running, (working, psutil.Process(process.pid).children(recursive=True))
+            facts = ["pid", "ppid", "status", "cmdline"]
+            running = [psutil.Process(pid).as_dict(facts) for pid in working if is_running(pid)]
+            guards = psutil.Process(process.pid).children()
             os.kill(process.pid, signal.SIGCONT)
-            _, errors = await asyncio.wait_for(process.communicate(), 30)
+            # A survivor keeps the pipes open until it ends.
+            _, errors = await asyncio.wait_for(process.communicate(), 90 if running else 30)
+        assert not running, (working, guards, process.returncode, errors.decode())
         assert process.returncode == 1
         assert b"was lost" in errors
 
