@@ -116,8 +116,9 @@ new level. The level never goes down.
               tasks own blobs as files, which forks inherit;
               locks that belong to runs;
               runs record the release of their code, and operators can retire one
+    level 12  the locks and the retry of an interrupted attempt wait until its worker has stopped it
 
-Levels up to 10 are released, so their rules must not change.
+Levels up to 11 are released, so their rules must not change.
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
@@ -127,7 +128,7 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 11
+HIGHEST_LEVEL: Final = 12
 """The highest level that this build supports."""
 
 EXACT_RESTORE_LEVEL: Final = 10
