@@ -47,6 +47,7 @@ EXEMPT = {
     "coord.node.wiping": "its own marker",
     "coord.localcluster.dev": "its own layout",
     "coord.common.machine": "/proc and /sys",
+    "coord.common.processes": "/proc",
     "coord.security.credentials": "checks the mode of the open file, then passes it to the reader",
     "coord.security.key_pairs": "OpenSSL accepts only paths",
     "coord.common.textfiles": "the reader",
