@@ -227,12 +227,14 @@ class EndingTask:
 @dataclass(frozen=True, slots=True)
 class HeartbeatItem:
     """A request to renew one lease. `checkpoint` is stored durably with the task.
-    `progress_permille` reports the handler's progress, from 0 to 1000."""
+    `progress_permille` reports the handler's progress, from 0 to 1000. `stop_error` reports that
+    the worker has given up waiting for interrupted work, and is kept with the task."""
 
     task_id: str
     fencing_token: int
     checkpoint: bytes | None = None
     progress_permille: int | None = None
+    stop_error: str = ""
 
 
 class ItemResult(NamedTuple):
@@ -304,6 +306,8 @@ class Task:
     """The later task of its debounced burst that has replaced this one, if any."""
     release: str = ""
     """The kept release that the task has last run with, or that of its parent, if any."""
+    stop_error: str = ""
+    """Set if a worker has given up waiting for interrupted work, which may have outlived a lock."""
 
     @property
     def finished(self) -> bool:

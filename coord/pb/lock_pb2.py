@@ -17,7 +17,7 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/lock.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"|\n\x12\x41\x63quireLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06holder\x18\x03 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x04 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x05 \x01(\x04\"\xb0\x01\n\x13\x41\x63quireLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08\x61\x63quired\x18\x02 \x01(\x08\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12 \n\x04lock\x18\x04 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12\x0f\n\x06queued\x18\xff\x01 \x01(\x08\x12\x13\n\ngeneration\x18\x80\x02 \x01(\x04\"b\n\x12ReleaseLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"?\n\x13ReleaseLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"b\n\x12RefreshLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"O\n\x13RefreshLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x04\"Z\n\x11\x43\x61ncelWaitRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06holder\x18\x03 \x01(\t\"R\n\nLockWaiter\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06holder\x18\x02 \x01(\t\x12\x0e\n\x06ticket\x18\x03 \x01(\x04\x12\x10\n\x07permits\x18\xff\x01 \x01(\r\"}\n\nLockHolder\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06holder\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0f\n\x07permits\x18\x04 \x01(\r\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x14\n\x0cremaining_ms\x18\x06 \x01(\x04\"\xa9\x02\n\x08LockInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04held\x18\x02 \x01(\x08\x12\x12\n\nsession_id\x18\x03 \x01(\x04\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x15\n\rfencing_token\x18\x05 \x01(\x04\x12\x14\n\x0cremaining_ms\x18\x06 \x01(\x04\x12%\n\x07waiters\x18\x07 \x03(\x0b\x32\x14.coord.v1.LockWaiter\x12\x14\n\x0cwaiter_count\x18\x08 \x01(\x04\x12\r\n\x04kind\x18\xff\x01 \x01(\t\x12&\n\x07holders\x18\x80\x02 \x03(\x0b\x32\x14.coord.v1.LockHolder\x12\x15\n\x0cholder_count\x18\x81\x02 \x01(\r\x12\x0e\n\x05limit\x18\x82\x02 \x01(\r\x12\x15\n\x0cpermits_used\x18\x83\x02 \x01(\r\"X\n\x0eGetLockRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bmax_waiters\x18\x02 \x01(\r\x12\x14\n\x0c\x61\x66ter_ticket\x18\x03 \x01(\x04\x12\r\n\x04kind\x18\xff\x01 \x01(\t\"s\n\x0fGetLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04lock\x18\x02 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12\x14\n\x0cmore_waiters\x18\x03 \x01(\x08\"T\n\x10ListLocksRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x12\n\nafter_name\x18\x03 \x01(\t\x12\r\n\x04kind\x18\xff\x01 \x01(\t\"n\n\x11ListLocksResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12!\n\x05locks\x18\x02 \x03(\x0b\x32\x12.coord.v1.LockInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xb6\x01\n\x0fJoinLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x05 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x06 \x01(\x04\x12\x0f\n\x07permits\x18\x07 \x01(\r\x12\r\n\x05limit\x18\x08 \x01(\r\x12\r\n\x05value\x18\t \x01(\x0c\"x\n\x10LeaveLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x0f\n\x07release\x18\x05 \x01(\x08\"r\n\x13SetLockValueRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\r\n\x05value\x18\x04 \x01(\x0c\"R\n\x12ObserveLockRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0f\n\x07wait_ms\x18\x04 \x01(\x04\"w\n\x13ObserveLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07holders\x18\x02 \x03(\x0b\x32\x14.coord.v1.LockHolder\x12\x0f\n\x07version\x18\x03 \x01(\t\".\n\x07GrantId\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"Z\n\x10\x41waitLossRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12!\n\x06grants\x18\x02 \x03(\x0b\x32\x11.coord.v1.GrantId\x12\x0f\n\x07wait_ms\x18\x03 \x01(\x04\"K\n\x11\x41waitLossResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04lost\x18\x02 \x03(\x04\"0\n\x12\x45xplainLockRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"a\n\x08WaitLink\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nsession_id\x18\x03 \x01(\x04\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x15\n\rfencing_token\x18\x05 \x01(\x04\"\x98\x01\n\x13\x45xplainLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04lock\x18\x02 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12!\n\x05\x63ycle\x18\x03 \x03(\x0b\x32\x12.coord.v1.WaitLink\x12\x12\n\nincomplete\x18\x04 \x01(\x08\"\xa0\x01\n\x10\x45nterLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06shared\x18\x04 \x01(\x08\x12\x14\n\x07wait_ms\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_wait_ms\"g\n\x11\x45nterLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"n\n\x0f\x45xitLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\r\n\x05\x62lock\x18\x03 \x01(\x04\"f\n\x10\x45xitLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry2\x83\x07\n\x05Locks\x12\x46\n\x07\x41\x63quire\x12\x1c.coord.v1.AcquireLockRequest\x1a\x1d.coord.v1.AcquireLockResponse\x12\x46\n\x07Release\x12\x1c.coord.v1.ReleaseLockRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12\x46\n\x07Refresh\x12\x1c.coord.v1.RefreshLockRequest\x1a\x1d.coord.v1.RefreshLockResponse\x12:\n\x03Get\x12\x18.coord.v1.GetLockRequest\x1a\x19.coord.v1.GetLockResponse\x12?\n\x04List\x12\x1a.coord.v1.ListLocksRequest\x1a\x1b.coord.v1.ListLocksResponse\x12@\n\x04Join\x12\x19.coord.v1.JoinLockRequest\x1a\x1d.coord.v1.AcquireLockResponse\x12\x42\n\x05Leave\x12\x1a.coord.v1.LeaveLockRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12H\n\x08SetValue\x12\x1d.coord.v1.SetLockValueRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12\x46\n\x07Observe\x12\x1c.coord.v1.ObserveLockRequest\x1a\x1d.coord.v1.ObserveLockResponse\x12\x44\n\tAwaitLoss\x12\x1a.coord.v1.AwaitLossRequest\x1a\x1b.coord.v1.AwaitLossResponse\x12\x46\n\x07\x45xplain\x12\x1c.coord.v1.ExplainLockRequest\x1a\x1d.coord.v1.ExplainLockResponse\x12@\n\x05\x45nter\x12\x1a.coord.v1.EnterLockRequest\x1a\x1b.coord.v1.EnterLockResponse\x12=\n\x04\x45xit\x12\x19.coord.v1.ExitLockRequest\x1a\x1a.coord.v1.ExitLockResponseB*\n\x08\x63oord.v1B\x04LockZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/lock.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"|\n\x12\x41\x63quireLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06holder\x18\x03 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x04 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x05 \x01(\x04\"\xb0\x01\n\x13\x41\x63quireLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08\x61\x63quired\x18\x02 \x01(\x08\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12 \n\x04lock\x18\x04 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12\x0f\n\x06queued\x18\xff\x01 \x01(\x08\x12\x13\n\ngeneration\x18\x80\x02 \x01(\x04\"b\n\x12ReleaseLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"?\n\x13ReleaseLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"b\n\x12RefreshLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\"O\n\x13RefreshLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06ttl_ms\x18\x02 \x01(\x04\"Z\n\x11\x43\x61ncelWaitRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06holder\x18\x03 \x01(\t\"R\n\nLockWaiter\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06holder\x18\x02 \x01(\t\x12\x0e\n\x06ticket\x18\x03 \x01(\x04\x12\x10\n\x07permits\x18\xff\x01 \x01(\r\"\x8f\x01\n\nLockHolder\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06holder\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0f\n\x07permits\x18\x04 \x01(\r\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x14\n\x0cremaining_ms\x18\x06 \x01(\x04\x12\x10\n\x08stopping\x18\x07 \x01(\x08\"\xbc\x02\n\x08LockInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04held\x18\x02 \x01(\x08\x12\x12\n\nsession_id\x18\x03 \x01(\x04\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x15\n\rfencing_token\x18\x05 \x01(\x04\x12\x14\n\x0cremaining_ms\x18\x06 \x01(\x04\x12%\n\x07waiters\x18\x07 \x03(\x0b\x32\x14.coord.v1.LockWaiter\x12\x14\n\x0cwaiter_count\x18\x08 \x01(\x04\x12\r\n\x04kind\x18\xff\x01 \x01(\t\x12&\n\x07holders\x18\x80\x02 \x03(\x0b\x32\x14.coord.v1.LockHolder\x12\x15\n\x0cholder_count\x18\x81\x02 \x01(\r\x12\x0e\n\x05limit\x18\x82\x02 \x01(\r\x12\x15\n\x0cpermits_used\x18\x83\x02 \x01(\r\x12\x11\n\x08stopping\x18\x84\x02 \x01(\x08\"X\n\x0eGetLockRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0bmax_waiters\x18\x02 \x01(\r\x12\x14\n\x0c\x61\x66ter_ticket\x18\x03 \x01(\x04\x12\r\n\x04kind\x18\xff\x01 \x01(\t\"s\n\x0fGetLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04lock\x18\x02 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12\x14\n\x0cmore_waiters\x18\x03 \x01(\x08\"T\n\x10ListLocksRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\r\x12\x12\n\nafter_name\x18\x03 \x01(\t\x12\r\n\x04kind\x18\xff\x01 \x01(\t\"n\n\x11ListLocksResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12!\n\x05locks\x18\x02 \x03(\x0b\x32\x12.coord.v1.LockInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xb6\x01\n\x0fJoinLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x0e\n\x06ttl_ms\x18\x05 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x06 \x01(\x04\x12\x0f\n\x07permits\x18\x07 \x01(\r\x12\r\n\x05limit\x18\x08 \x01(\r\x12\r\n\x05value\x18\t \x01(\x0c\"x\n\x10LeaveLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x0f\n\x07release\x18\x05 \x01(\x08\"r\n\x13SetLockValueRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\r\n\x05value\x18\x04 \x01(\x0c\"R\n\x12ObserveLockRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0f\n\x07wait_ms\x18\x04 \x01(\x04\"w\n\x13ObserveLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07holders\x18\x02 \x03(\x0b\x32\x14.coord.v1.LockHolder\x12\x0f\n\x07version\x18\x03 \x01(\t\".\n\x07GrantId\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"Z\n\x10\x41waitLossRequest\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12!\n\x06grants\x18\x02 \x03(\x0b\x32\x11.coord.v1.GrantId\x12\x0f\n\x07wait_ms\x18\x03 \x01(\x04\"K\n\x11\x41waitLossResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04lost\x18\x02 \x03(\x04\"0\n\x12\x45xplainLockRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"a\n\x08WaitLink\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nsession_id\x18\x03 \x01(\x04\x12\x0e\n\x06holder\x18\x04 \x01(\t\x12\x15\n\rfencing_token\x18\x05 \x01(\x04\"\x98\x01\n\x13\x45xplainLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04lock\x18\x02 \x01(\x0b\x32\x12.coord.v1.LockInfo\x12!\n\x05\x63ycle\x18\x03 \x03(\x0b\x32\x12.coord.v1.WaitLink\x12\x12\n\nincomplete\x18\x04 \x01(\x08\"\xa0\x01\n\x10\x45nterLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0e\n\x06shared\x18\x04 \x01(\x08\x12\x14\n\x07wait_ms\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_wait_ms\"g\n\x11\x45nterLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"n\n\x0f\x45xitLockRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\r\n\x05\x62lock\x18\x03 \x01(\x04\"f\n\x10\x45xitLockResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry2\x83\x07\n\x05Locks\x12\x46\n\x07\x41\x63quire\x12\x1c.coord.v1.AcquireLockRequest\x1a\x1d.coord.v1.AcquireLockResponse\x12\x46\n\x07Release\x12\x1c.coord.v1.ReleaseLockRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12\x46\n\x07Refresh\x12\x1c.coord.v1.RefreshLockRequest\x1a\x1d.coord.v1.RefreshLockResponse\x12:\n\x03Get\x12\x18.coord.v1.GetLockRequest\x1a\x19.coord.v1.GetLockResponse\x12?\n\x04List\x12\x1a.coord.v1.ListLocksRequest\x1a\x1b.coord.v1.ListLocksResponse\x12@\n\x04Join\x12\x19.coord.v1.JoinLockRequest\x1a\x1d.coord.v1.AcquireLockResponse\x12\x42\n\x05Leave\x12\x1a.coord.v1.LeaveLockRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12H\n\x08SetValue\x12\x1d.coord.v1.SetLockValueRequest\x1a\x1d.coord.v1.ReleaseLockResponse\x12\x46\n\x07Observe\x12\x1c.coord.v1.ObserveLockRequest\x1a\x1d.coord.v1.ObserveLockResponse\x12\x44\n\tAwaitLoss\x12\x1a.coord.v1.AwaitLossRequest\x1a\x1b.coord.v1.AwaitLossResponse\x12\x46\n\x07\x45xplain\x12\x1c.coord.v1.ExplainLockRequest\x1a\x1d.coord.v1.ExplainLockResponse\x12@\n\x05\x45nter\x12\x1a.coord.v1.EnterLockRequest\x1a\x1b.coord.v1.EnterLockResponse\x12=\n\x04\x45xit\x12\x19.coord.v1.ExitLockRequest\x1a\x1a.coord.v1.ExitLockResponseB*\n\x08\x63oord.v1B\x04LockZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,48 +41,48 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CANCELWAITREQUEST']._serialized_end=821
   _globals['_LOCKWAITER']._serialized_start=823
   _globals['_LOCKWAITER']._serialized_end=905
-  _globals['_LOCKHOLDER']._serialized_start=907
-  _globals['_LOCKHOLDER']._serialized_end=1032
-  _globals['_LOCKINFO']._serialized_start=1035
-  _globals['_LOCKINFO']._serialized_end=1332
-  _globals['_GETLOCKREQUEST']._serialized_start=1334
-  _globals['_GETLOCKREQUEST']._serialized_end=1422
-  _globals['_GETLOCKRESPONSE']._serialized_start=1424
-  _globals['_GETLOCKRESPONSE']._serialized_end=1539
-  _globals['_LISTLOCKSREQUEST']._serialized_start=1541
-  _globals['_LISTLOCKSREQUEST']._serialized_end=1625
-  _globals['_LISTLOCKSRESPONSE']._serialized_start=1627
-  _globals['_LISTLOCKSRESPONSE']._serialized_end=1737
-  _globals['_JOINLOCKREQUEST']._serialized_start=1740
-  _globals['_JOINLOCKREQUEST']._serialized_end=1922
-  _globals['_LEAVELOCKREQUEST']._serialized_start=1924
-  _globals['_LEAVELOCKREQUEST']._serialized_end=2044
-  _globals['_SETLOCKVALUEREQUEST']._serialized_start=2046
-  _globals['_SETLOCKVALUEREQUEST']._serialized_end=2160
-  _globals['_OBSERVELOCKREQUEST']._serialized_start=2162
-  _globals['_OBSERVELOCKREQUEST']._serialized_end=2244
-  _globals['_OBSERVELOCKRESPONSE']._serialized_start=2246
-  _globals['_OBSERVELOCKRESPONSE']._serialized_end=2365
-  _globals['_GRANTID']._serialized_start=2367
-  _globals['_GRANTID']._serialized_end=2413
-  _globals['_AWAITLOSSREQUEST']._serialized_start=2415
-  _globals['_AWAITLOSSREQUEST']._serialized_end=2505
-  _globals['_AWAITLOSSRESPONSE']._serialized_start=2507
-  _globals['_AWAITLOSSRESPONSE']._serialized_end=2582
-  _globals['_EXPLAINLOCKREQUEST']._serialized_start=2584
-  _globals['_EXPLAINLOCKREQUEST']._serialized_end=2632
-  _globals['_WAITLINK']._serialized_start=2634
-  _globals['_WAITLINK']._serialized_end=2731
-  _globals['_EXPLAINLOCKRESPONSE']._serialized_start=2734
-  _globals['_EXPLAINLOCKRESPONSE']._serialized_end=2886
-  _globals['_ENTERLOCKREQUEST']._serialized_start=2889
-  _globals['_ENTERLOCKREQUEST']._serialized_end=3049
-  _globals['_ENTERLOCKRESPONSE']._serialized_start=3051
-  _globals['_ENTERLOCKRESPONSE']._serialized_end=3154
-  _globals['_EXITLOCKREQUEST']._serialized_start=3156
-  _globals['_EXITLOCKREQUEST']._serialized_end=3266
-  _globals['_EXITLOCKRESPONSE']._serialized_start=3268
-  _globals['_EXITLOCKRESPONSE']._serialized_end=3370
-  _globals['_LOCKS']._serialized_start=3373
-  _globals['_LOCKS']._serialized_end=4272
+  _globals['_LOCKHOLDER']._serialized_start=908
+  _globals['_LOCKHOLDER']._serialized_end=1051
+  _globals['_LOCKINFO']._serialized_start=1054
+  _globals['_LOCKINFO']._serialized_end=1370
+  _globals['_GETLOCKREQUEST']._serialized_start=1372
+  _globals['_GETLOCKREQUEST']._serialized_end=1460
+  _globals['_GETLOCKRESPONSE']._serialized_start=1462
+  _globals['_GETLOCKRESPONSE']._serialized_end=1577
+  _globals['_LISTLOCKSREQUEST']._serialized_start=1579
+  _globals['_LISTLOCKSREQUEST']._serialized_end=1663
+  _globals['_LISTLOCKSRESPONSE']._serialized_start=1665
+  _globals['_LISTLOCKSRESPONSE']._serialized_end=1775
+  _globals['_JOINLOCKREQUEST']._serialized_start=1778
+  _globals['_JOINLOCKREQUEST']._serialized_end=1960
+  _globals['_LEAVELOCKREQUEST']._serialized_start=1962
+  _globals['_LEAVELOCKREQUEST']._serialized_end=2082
+  _globals['_SETLOCKVALUEREQUEST']._serialized_start=2084
+  _globals['_SETLOCKVALUEREQUEST']._serialized_end=2198
+  _globals['_OBSERVELOCKREQUEST']._serialized_start=2200
+  _globals['_OBSERVELOCKREQUEST']._serialized_end=2282
+  _globals['_OBSERVELOCKRESPONSE']._serialized_start=2284
+  _globals['_OBSERVELOCKRESPONSE']._serialized_end=2403
+  _globals['_GRANTID']._serialized_start=2405
+  _globals['_GRANTID']._serialized_end=2451
+  _globals['_AWAITLOSSREQUEST']._serialized_start=2453
+  _globals['_AWAITLOSSREQUEST']._serialized_end=2543
+  _globals['_AWAITLOSSRESPONSE']._serialized_start=2545
+  _globals['_AWAITLOSSRESPONSE']._serialized_end=2620
+  _globals['_EXPLAINLOCKREQUEST']._serialized_start=2622
+  _globals['_EXPLAINLOCKREQUEST']._serialized_end=2670
+  _globals['_WAITLINK']._serialized_start=2672
+  _globals['_WAITLINK']._serialized_end=2769
+  _globals['_EXPLAINLOCKRESPONSE']._serialized_start=2772
+  _globals['_EXPLAINLOCKRESPONSE']._serialized_end=2924
+  _globals['_ENTERLOCKREQUEST']._serialized_start=2927
+  _globals['_ENTERLOCKREQUEST']._serialized_end=3087
+  _globals['_ENTERLOCKRESPONSE']._serialized_start=3089
+  _globals['_ENTERLOCKRESPONSE']._serialized_end=3192
+  _globals['_EXITLOCKREQUEST']._serialized_start=3194
+  _globals['_EXITLOCKREQUEST']._serialized_end=3304
+  _globals['_EXITLOCKRESPONSE']._serialized_start=3306
+  _globals['_EXITLOCKRESPONSE']._serialized_end=3408
+  _globals['_LOCKS']._serialized_start=3411
+  _globals['_LOCKS']._serialized_end=4310
 # @@protoc_insertion_point(module_scope)

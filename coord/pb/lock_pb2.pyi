@@ -94,23 +94,25 @@ class LockWaiter(_message.Message):
     def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., ticket: _Optional[int] = ..., permits: _Optional[int] = ...) -> None: ...
 
 class LockHolder(_message.Message):
-    __slots__ = ("session_id", "holder", "fencing_token", "permits", "value", "remaining_ms")
+    __slots__ = ("session_id", "holder", "fencing_token", "permits", "value", "remaining_ms", "stopping")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     PERMITS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
+    STOPPING_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     holder: str
     fencing_token: int
     permits: int
     value: bytes
     remaining_ms: int
-    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., permits: _Optional[int] = ..., value: _Optional[bytes] = ..., remaining_ms: _Optional[int] = ...) -> None: ...
+    stopping: bool
+    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., permits: _Optional[int] = ..., value: _Optional[bytes] = ..., remaining_ms: _Optional[int] = ..., stopping: bool = ...) -> None: ...
 
 class LockInfo(_message.Message):
-    __slots__ = ("name", "held", "session_id", "holder", "fencing_token", "remaining_ms", "waiters", "waiter_count", "kind", "holders", "holder_count", "limit", "permits_used")
+    __slots__ = ("name", "held", "session_id", "holder", "fencing_token", "remaining_ms", "waiters", "waiter_count", "kind", "holders", "holder_count", "limit", "permits_used", "stopping")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -124,6 +126,7 @@ class LockInfo(_message.Message):
     HOLDER_COUNT_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PERMITS_USED_FIELD_NUMBER: _ClassVar[int]
+    STOPPING_FIELD_NUMBER: _ClassVar[int]
     name: str
     held: bool
     session_id: int
@@ -137,7 +140,8 @@ class LockInfo(_message.Message):
     holder_count: int
     limit: int
     permits_used: int
-    def __init__(self, name: _Optional[str] = ..., held: bool = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ..., kind: _Optional[str] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ..., limit: _Optional[int] = ..., permits_used: _Optional[int] = ...) -> None: ...
+    stopping: bool
+    def __init__(self, name: _Optional[str] = ..., held: bool = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ..., kind: _Optional[str] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ..., limit: _Optional[int] = ..., permits_used: _Optional[int] = ..., stopping: bool = ...) -> None: ...
 
 class GetLockRequest(_message.Message):
     __slots__ = ("name", "max_waiters", "after_ticket", "kind")

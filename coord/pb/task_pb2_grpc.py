@@ -155,6 +155,8 @@ class TasksServicer(object):
 
     def Heartbeat(self, request, context):
         """Renews leases and stores checkpoints. Each item succeeds or fails independently.
+        If the cluster ends an attempt that works under a run's lock, the attempt is "stopping": the
+        lock and the retry wait for it. An item with its token fails, but prolongs the wait by one lease.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -176,6 +178,7 @@ class TasksServicer(object):
 
     def Release(self, request, context):
         """Requeues tasks without counting the attempt. Each item succeeds or fails independently.
+        An item with the token of a stopping attempt fails, but confirms that its work has stopped.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

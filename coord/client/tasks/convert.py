@@ -157,6 +157,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         trace_id=info.trace_id,
         cached_from=info.cached_from,
         not_cached=info.not_cached,
+        stop_error=info.stop_error,
         merged_into=info.merged_into,
         release=info.release,
         parked=info.parked,

@@ -59,6 +59,7 @@ class HeldTasks:
                 fencing_token=item.fencing_token,
                 checkpoint=item.checkpoint,
                 progress_permille=item.progress_permille,
+                stop_error=item.stop_error,
             )
             for item in items
         ]

@@ -16,6 +16,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 
 RUN_LOCKS_LEVEL: Final = 11
+STOPPING_LEVEL: Final = 12
 LOCK_SIGNAL: Final = "$lock:"
 """Followed by the number of a block, this signal says how its wait has ended. The entry of the
 block's request has the same name in its `signal` field."""
@@ -32,6 +33,7 @@ class Stage(IntEnum):
     WAITING = 1  # the task has yet to be told how the wait ends
     ENTERED = 2  # it was told that it has the lock, which it may have lost since
     SET_ASIDE = 3  # it died or was cancelled while it waited, and waits again if it is retried
+    ENDED = 4  # the task has left it, and it keeps its lock only for a stopping attempt
 
 
 @dataclass(slots=True)
@@ -50,6 +52,23 @@ class Latest(NamedTuple):
 
     of_any: int = 0
     exclusive: int = 0
+
+
+@dataclass(slots=True)
+class Stopping:
+    """What is left of the lease of a stopping attempt: see `coord.core.tasks.attempts.stopping`."""
+
+    owners: tuple[int, ...]  # the tasks whose locks wait for it
+    token: int
+    session_id: int
+    worker: str
+    ttl_ms: int
+    until_ms: int
+    ready_at_ms: int = 0  # when its task would be retried without the wait
+
+    def retry_at_ms(self, now_ms: int) -> int:
+        """Return the time for which the retry is scheduled while the wait lasts."""
+        return max(self.ready_at_ms, self.until_ms + 1, now_ms + 1)
 
 
 def holder_of(at: BlockId) -> str:
@@ -72,7 +91,7 @@ def number_in(signal: str) -> int:
 class Blocks:
     """The blocks that have not ended. Those of a dead or cancelled task stay until it is purged."""
 
-    __slots__ = ("by_token", "counts", "due", "latest", "rows")
+    __slots__ = ("awaited", "by_token", "counts", "due", "latest", "rows", "stopping")
 
     def __init__(self) -> None:
         self.rows: Table[BlockId, Block] = Table("lock_blocks", _encode, _decode, place=1700)
@@ -83,14 +102,22 @@ class Blocks:
         self.due: Table[BlockId, bool] = Table(
             "lock_blocks_due", _encode_due, _decode_due, place=1702
         )
+        self.stopping: Table[int, Stopping] = Table(
+            "stopping_attempts", _encode_stopping, _decode_stopping, place=1703
+        )
         # ---- derived
+        self.awaited: SortedKeys[tuple[int, int]] = SortedKeys()  # (owner, stopping task)
         self.counts: Counter[Name] = Counter()
         self.by_token: SortedKeys[tuple[int, BlockId]] = SortedKeys()  # those that have one
 
     @property
     def size(self) -> int:
         """The bytes that the rows take."""
-        return self.rows.size * _ROW_BYTES
+        return (self.rows.size + len(self.awaited)) * _ROW_BYTES
+
+    def awaited_by(self, owner: int) -> int:
+        """Return the first task for whose stopping attempt the locks of `owner` wait, or 0."""
+        return next(iter(self.awaited.between((owner, 0), (owner + 1, 0))), (0, 0))[1]
 
     def of(self, serial: int) -> list[BlockId]:
         """Return the blocks of a task, oldest first."""
@@ -163,6 +190,14 @@ def _encode_latest(name: Name, latest: Latest) -> Row:
 
 def _decode_latest(row: GivenRow) -> tuple[Name, Latest]:
     return name_in_row(row[0]), Latest(row[1], row[2])
+
+
+def _encode_stopping(serial: int, s: Stopping) -> Row:
+    return (serial, s.owners, s.token, s.session_id, s.worker, s.ttl_ms, s.until_ms, s.ready_at_ms)
+
+
+def _decode_stopping(row: GivenRow) -> tuple[int, Stopping]:
+    return row[0], Stopping(tuple(row[1]), *row[2:])
 
 
 def _encode_due(at: BlockId, _: bool) -> Row:

@@ -21,11 +21,28 @@ from coord.core.locks.transitions import (
 _WAITING: Final = int(Stage.WAITING)
 _ENTERED: Final = int(Stage.ENTERED)
 _SET_ASIDE: Final = int(Stage.SET_ASIDE)
+_ENDED: Final = int(Stage.ENDED)
 
 
 def held_by_block(tables: LockTables, at: BlockId, block: Block) -> Lock | None:
     """Return the grant of a block, if it has one."""
     return grant_of(tables, block.name, 0, holder_of(at))
+
+
+def _protects_work(tables: LockTables, at: BlockId) -> bool:
+    """Return whether a block holds its lock, and its task was told so."""
+    block = tables.blocks.rows[at]
+    return block.stage != _WAITING and held_by_block(tables, at, block) is not None
+
+
+def holds_lock(tables: LockTables, serial: int) -> bool:
+    """Return whether a task has a lock under which work may run."""
+    return any(_protects_work(tables, at) for at in tables.blocks.of(serial))
+
+
+def is_held_back(tables: LockTables, at: BlockId) -> bool:
+    """Return whether a block must keep its lock for a stopping attempt."""
+    return tables.blocks.awaited_by(at[0]) > 0 and _protects_work(tables, at)
 
 
 def waiter_of(tables: LockTables, at: BlockId, block: Block) -> Waiter | None:
@@ -52,13 +69,19 @@ def vacate(ctx: Context, tables: LockTables, at: BlockId, block: Block) -> None:
 
 
 def end_block(ctx: Context, tables: LockTables, at: BlockId) -> None:
-    """Remove a block, if it exists."""
-    if at in tables.blocks.rows:
+    """Remove a block, if it exists, as soon as it is not held back."""
+    if at not in tables.blocks.rows:
+        return
+    if is_held_back(tables, at):
+        tables.blocks.rows.edit(at).stage = _ENDED
+    else:
         vacate(ctx, tables, at, tables.blocks.remove(at))
 
 
 def set_aside(ctx: Context, tables: LockTables, at: BlockId) -> None:
-    """Vacate a block whose task may be retried."""
+    """Vacate a block whose task may be retried, unless it is held back."""
+    if is_held_back(tables, at):
+        return
     block = tables.blocks.rows.edit(at)
     vacate(ctx, tables, at, block)
     if block.stage == _WAITING:
@@ -94,6 +117,8 @@ def tokens_of(tables: LockTables, serial: int) -> dict[int, int]:
     tokens = {}
     for at in tables.blocks.of(serial):
         block = tables.blocks.rows[at]
+        if block.stage == _ENDED:
+            continue
         if (lock := held_by_block(tables, at, block)) is not None:
             tokens[at[1]] = lock.token
         elif block.stage != _ENTERED:

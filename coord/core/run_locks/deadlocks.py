@@ -145,7 +145,9 @@ class Search:
             ahead = [one for one in islice(waiters_of(locks, waiter.lock), 1) if not one.permits]
         else:
             ahead = list(shares_of(locks, waiter.lock))
-        return [block_in(one.holder)[0] for one in ahead if not one.session_id]
+        blocks = [block_in(one.holder) for one in ahead if not one.session_id]
+        # A block that has ended waits for a worker, whatever its task does.
+        return [at[0] for at in blocks if locks.blocks.rows[at].stage != Stage.ENDED]
 
 
 def _waits_only_for_runs(task: Task) -> bool:

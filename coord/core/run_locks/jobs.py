@@ -9,14 +9,15 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.children.jobs import signal_parent
-from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, Stage
+from coord.core.locks.blocks import LOCK_SIGNAL, STOPPING_LEVEL, BlockId, Stage
 from coord.core.locks.of_runs import end_block, held_by_block, set_aside, waiter_of
 from coord.core.locks.transitions import admit
 from coord.core.run_locks import outcomes
 from coord.core.run_locks.deadlocks import Search
 from coord.core.run_locks.state import RunLockTables
+from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.leases import take_back
-from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.states import CANCELLED, COMPLETED
 
 _RELEASED: Final = "one of its locks was released"  # stored, so it must not change
 _SEARCHED_PER_STEP: Final = 20
@@ -33,21 +34,37 @@ def follow(ctx: Context, tables: RunLockTables) -> None:
 
 def do_due(ctx: Context, tables: RunLockTables, max_steps: int) -> int:
     """Do the next jobs, and return the number of steps. A job is never split."""
-    done = 0
+    done, postponed = 0, []
     while tables.blocks.due.size and done < max_steps:
         at = tables.blocks.due.pop_first()[0]
         done += 1
-        if not at[1]:
+        if not at[1] and _is_cancelling_children(ctx, tables, at[0]):
+            postponed.append(at)
+        elif not at[1]:
             done += _review_task(ctx, tables, at[0])
         elif at in tables.blocks.rows:
             _review_block(ctx, tables, at)
         if tables.locks.admitting:
             done += admit(ctx, tables.locks, max_steps - done)
+    for at in postponed:
+        tables.blocks.review(at)
     return min(done, max_steps)
+
+
+def _is_cancelling_children(ctx: Context, tables: RunLockTables, serial: int) -> bool:
+    """Return whether the cancellation of a task may have yet to reach a running descendant, for
+    which its locks will then wait."""
+    family, task = tables.tasks.family, tables.tasks.tasks.get(serial)
+    if ctx.level < STOPPING_LEVEL or not family.jobs.size or serial not in family.children:
+        return False
+    return task is None or task.state is CANCELLED
 
 
 def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
     block, task = tables.blocks.rows[at], tables.tasks.tasks.get(at[0])
+    stopping.finish_if_unlocked(ctx, tables.tasks, at[0])
+    if block.stage == Stage.ENDED:
+        end_block(ctx, tables.locks, at)
     if task is None or task.finished:
         return
     if block.stage == Stage.WAITING and block.token:
@@ -57,12 +74,16 @@ def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
         _refuse(ctx, tables, at, outcomes.timed_out(tables.locks, block))
     is_lost = block.stage == Stage.ENTERED and held_by_block(tables.locks, at, block) is None
     if is_lost and task.lease is not None:  # its next claim decides whether it may continue
+        stopping.begin(ctx, tables.tasks, task)
         take_back(ctx, tables.tasks, at[0], _RELEASED)
 
 
 def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
     """Release the locks of a task that has ended, or look for a deadlock behind one that waits."""
     task = tables.tasks.tasks.get(serial)
+    for at in tables.blocks.of(serial):
+        if tables.blocks.rows[at].stage == Stage.ENDED:
+            end_block(ctx, tables.locks, at)
     if task is None or task.finished:
         blocks = tables.blocks.of(serial)
         for at in blocks:

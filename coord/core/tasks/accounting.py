@@ -45,6 +45,8 @@ def task_size(task: Task, *, compact: bool) -> int:
         size += size_of(task.checkpoint)
     if task.last_error:
         size += len(task.last_error)
+    if task.stop_error:
+        size += len(task.stop_error)
     if task.idempotency_key:
         size += _NAMED_BYTES + len(task.idempotency_key)
     if task.trace:

@@ -71,6 +71,7 @@ class TaskInfo(NamedTuple):
     not_cached: str = ""
     merged_into: str = ""
     release: str = ""
+    stop_error: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -164,6 +165,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         not_cached=why_not_cached(task),
         merged_into=merged_into(state.task_tables, task),
         release=task.release,
+        stop_error=task.stop_error,
     )
 
 

@@ -195,6 +195,7 @@ class Task:
     release: str = ""  # see `coord.core.tasks.releases`; from level 11 on
     is_behind: bool = False  # likewise
     is_bound: bool = False  # likewise
+    stop_error: str = ""  # see `coord.core.tasks.attempts.stopping`; from level 12 on
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -219,7 +220,7 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    is_marked = t.cache_key or t.dialect or t.release
+    is_marked = t.cache_key or t.dialect or t.release or t.stop_error
     if t.flow is not None or t.spending is not None or t.trace or is_marked:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
@@ -231,6 +232,8 @@ def encode_task(_: int, t: Task) -> Row:
         if is_marked:
             cached = (t.cache_key, t.cached_from, *(t.unshared or ())) if t.cache_key else None
             row = (*row, spending, t.trace, cached)
+            if t.stop_error:
+                return (*row, t.dialect, t.release, t.is_behind, t.is_bound, t.stop_error)
             if t.release:
                 row = (*row, t.dialect, t.release, t.is_behind)
                 return (*row, True) if t.is_bound else row
@@ -406,7 +409,8 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
         task.dialect = _shared(row[37])
     if len(row) > 38:
         task.release, task.is_behind = _shared(row[38]), row[39]
-        task.is_bound = len(row) > 40
+        task.is_bound = len(row) > 40 and row[40]
+        task.stop_error = row[41] if len(row) > 41 else ""
 
 
 def share_fields(task: Task) -> None:

@@ -73,6 +73,10 @@ def wait_or_ready(
     """To READY, or to SCHEDULED if its time (cluster or calendar) has not come.
 
     The task is in no index: it is new, or `leave` was called."""
+    if task.token and task.serial in tables.locks.blocks.stopping:
+        stopping = tables.locks.blocks.stopping.edit(task.serial)
+        stopping.ready_at_ms = ready_at_ms
+        ready_at_ms = stopping.retry_at_ms(ctx.now_ms)
     task.ready_at_ms = ready_at_ms
     task.since_ms = ctx.now_ms
     task.mod_revision = ctx.next_revision()
@@ -139,7 +143,7 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
 
 
 def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms: int) -> None:
-    """CLAIMED back to its queue."""
+    """CLAIMED or SCHEDULED back to its queue."""
     leave(ctx, tables, queue, task)
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms + delay_ms)
 

@@ -15,6 +15,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import SessionEnd
+from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import (
     end_failed_attempt,
@@ -253,6 +254,7 @@ def _time_out_attempt(
     if task.lease is not None:
         task.lease.result = Result.LOST
     note_cause(ctx, task, cause, value_ms)
+    stopping.begin(ctx, tables, task)
     end_failed_attempt(ctx, tables, task, retryable=True, retry_after_ms=None)
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
 
@@ -272,6 +274,7 @@ def _time_out_task(ctx: Context, tables: TaskTables, serial: int) -> None:
     task = tables.tasks.edit(serial)
     held_with = task.token if task.lease is not None else 0
     note_cause(ctx, task, Cause.TOTAL_TIMEOUT, task.options.total_timeout_ms)
+    stopping.begin(ctx, tables, task)
     end(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
     if held_with:
         ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, held_with)

@@ -29,11 +29,13 @@ from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import RESULT, check_marks, check_upload, take_upload
 from coord.core.blobs.store import FILE_US
 from coord.core.domain import CommandSpec, Trim, compression_trim
+from coord.core.locks.blocks import STOPPING_LEVEL
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.accounting import resize, task_size
+from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.leases import (
     ItemOutcome,
     held_under,
@@ -90,11 +92,12 @@ class HeartbeatItem:
     checkpoint: Value | None = None
     progress_permille: int | None = None
     paused_ms: int = 0
+    stop_error: str = ""
 
 
 @dataclass(slots=True)
 class HeartbeatTasks:
-    """Renew leases. An item takes a revision only if it stores something with the task."""
+    """Renew leases. An item takes a revision only if it has a checkpoint or progress."""
 
     items: list[HeartbeatItem]
 
@@ -121,9 +124,13 @@ def _heartbeat(ctx: Context, tables: TaskTables, command: HeartbeatTasks) -> Ite
 def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> ItemOutcome:
     held = held_under(ctx, tables, item.task_id, item.fencing_token)
     if isinstance(held, ItemOutcome):
+        if stopping.is_callers(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
+            stopping.note_error(tables, serial, item.stop_error)
+            stopping.prolong(ctx, tables, serial)
         return held
     task, lease = held
     lease.expires_at_ms = ctx.now_ms + lease.ttl_ms
+    stopping.note_error(tables, task.serial, item.stop_error)
     if item.paused_ms:
         postpone_timeouts(ctx, task, lease, item.paused_ms)
     if item.checkpoint is not None:
@@ -144,6 +151,11 @@ def _without_pauses(command: HeartbeatTasks) -> None:
         item.paused_ms = 0
 
 
+def _without_stop_errors(command: HeartbeatTasks) -> None:
+    for item in command.items:
+        item.stop_error = ""
+
+
 HEARTBEAT: Final = CommandSpec(
     HeartbeatTasks,
     _heartbeat,
@@ -152,7 +164,11 @@ HEARTBEAT: Final = CommandSpec(
     settle=_settle_items,
     cost=_items_cost,
     legacy_digest=legacy.heartbeat_digest,
-    trims=(compression_trim("items", "checkpoint"), Trim(LIFECYCLE_LEVEL, _without_pauses)),
+    trims=(
+        compression_trim("items", "checkpoint"),
+        Trim(LIFECYCLE_LEVEL, _without_pauses),
+        Trim(STOPPING_LEVEL, _without_stop_errors, optional=True),
+    ),
 )
 
 
@@ -397,6 +413,8 @@ def _release(ctx: Context, tables: TaskTables, command: ReleaseTasks) -> ItemOut
 def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOutcome:
     held = held_under(ctx, tables, item.task_id, item.fencing_token)
     if isinstance(held, ItemOutcome):
+        if stopping.is_callers(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
+            stopping.finish(ctx, tables, serial)
         return held
     task, lease = held
     if item.restart is not None:

@@ -14,6 +14,7 @@ from coord.core.base.request import EventKind
 from coord.core.scheduling.needs import Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_off, task_size
+from coord.core.tasks.attempts import stopping
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import TASK_SIGNAL, JobKind
 from coord.core.tasks.lifecycle.hedges import other_copy
@@ -53,6 +54,7 @@ def end(ctx: Context, tables: TaskTables, queue: Queue, task: Task, state: TaskS
 def cancel(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """To CANCELLED, from any unfinished state. A holder is notified that its lease has ended."""
     held_with = task.token if task.state is CLAIMED else 0
+    stopping.begin(ctx, tables, task)
     end(ctx, tables, queue, task, CANCELLED)
     if held_with:
         ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, held_with)

@@ -149,6 +149,7 @@ def _heartbeat_item(m: task_pb2.HeartbeatItem) -> HeartbeatItem:
         m.checkpoint if m.HasField("checkpoint") else None,
         m.progress_permille if m.HasField("progress_permille") else None,
         m.paused_ms,
+        m.stop_error,
     )
 
 

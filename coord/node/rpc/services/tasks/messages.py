@@ -54,6 +54,7 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         trace_id=info.trace_id,
         cached_from=info.cached_from,
         not_cached=info.not_cached,
+        stop_error=info.stop_error,
         merged_into=info.merged_into,
         parked=info.parked,
         release=info.release,

@@ -122,6 +122,7 @@ class TaskService:
         """Return how long it is until the first of the leases, or of the time-outs it pushes,
         ends."""
         tasks, now_ms = self._backend.state.tasks, self._backend.clock.now_ms()
+        stopping = self._backend.state.lock_tables.blocks.stopping
         shortest = LIMITS.max_ttl_ms
         for item in command.items:
             task = tasks.get(serial_of(item.task_id))
@@ -129,6 +130,8 @@ class TaskService:
                 lease = task.lease
                 ends_ms = min(lease.expires_at_ms, lease.progress_due_at_ms or lease.expires_at_ms)
                 shortest = min(shortest, ends_ms - now_ms)
+            elif (row := stopping.get(serial_of(item.task_id))) is not None:
+                shortest = min(shortest, row.until_ms - now_ms)
         return shortest
 
     async def complete(self, call: Call) -> bytes:
