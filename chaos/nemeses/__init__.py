@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from chaos.nemeses.agents import AgentKill, AgentPartition, AgentZombie
+from chaos.nemeses.agents import AgentDrain, AgentKill, AgentPartition, AgentZombie
 from chaos.nemeses.base import Nemesis
 from chaos.nemeses.clocks import MonotonicDrift, MonotonicJump, WallDrift, WallJump
 from chaos.nemeses.disks import Damage, FailingSyncs, FullDisk, PowerCut, SlowDisk, TornWrite
@@ -63,5 +63,6 @@ NEMESES: dict[str, type[Nemesis]] = {
         AgentKill,
         AgentZombie,
         AgentPartition,
+        AgentDrain,
     )
 }

@@ -1,11 +1,13 @@
-"""Faults of agents: real worker processes that crash while they hold tasks, or that wake up after
-their leases have expired and continue as if nothing had happened.
+"""Faults of agents: real worker processes that crash or drain while they hold tasks, or that wake
+up after their leases have expired and continue as if nothing had happened.
 
 These faults hit the user's workers if the run has any, and otherwise need a workload with agents.
 """
 
 from __future__ import annotations
 
+import asyncio
+import time
 from typing import ClassVar
 
 from chaos.nemeses.base import Nemesis, names
@@ -13,9 +15,11 @@ from chaos.testbed.agents import Agents
 from chaos.testbed.cluster import to_the_end
 from chaos.testbed.network import WORKER_LINKS
 from chaos.testbed.workers import Workers
+from coord.localcluster.processes import ProcessState
 
 AGENTS = "agents"
 WORKERS = "--worker"
+EXIT_WITHIN_S = 40.0  # longer than a worker's default drain timeout
 
 
 class _Agents(Nemesis):
@@ -48,6 +52,29 @@ class AgentKill(_Agents):
         agents = self.pick()
         await to_the_end(self.fleet.kill(*agents))  # or `end` would not find them down
         return f"SIGKILL to {names(agents)}"
+
+
+class AgentDrain(_Agents):
+    """Send agents SIGTERM, as a deploy does, and start them again once they have exited. Those
+    that take too long are killed."""
+
+    name: ClassVar[str] = "agent-drain"
+    hold_s: ClassVar[tuple[float, float]] = AgentKill.hold_s
+    _draining: tuple[str, ...] = ()
+
+    async def begin(self) -> str:
+        self._draining = tuple(self.pick())
+        self.fleet.terminate(*self._draining)
+        return f"SIGTERM to {names(self._draining)}"
+
+    async def end(self) -> None:
+        deadline = time.monotonic() + EXIT_WITHIN_S
+        while any(self.fleet.state(name) is not ProcessState.DOWN for name in self._draining):
+            if time.monotonic() > deadline:
+                await self.fleet.kill(*self._draining)
+                break
+            await asyncio.sleep(0.05)
+        await super().end()
 
 
 class AgentZombie(_Agents):

@@ -28,14 +28,22 @@ from coord.localcluster.processes import (
 QUEUE = "chaos-agents"
 JOURNAL_QUEUE = "chaos-journal"
 TRANSFER_QUEUE = "chaos-transfers"
+SCRIPT_QUEUE = "chaos-scripts"
 WORKFLOW_QUEUE = "chaos-workflows"
 LEASE_MS = 1_500
+SCRIPT_LEASE_MS = 4_000  # a lease that a busy machine lets expire would cause an overlap
 SCRIPT = 'task=$(cat) && sleep 0.1 && printf "%s" "$task"'
-# What agents serve, by the name of the workload: a queue, and how its tasks are run.
+# What agents serve, by the name of the workload: a queue, how its tasks are run, and the last
+# arguments, which override the usual options.
 SERVICES = {
     "agents": (QUEUE, ["exec"], ["--", shutil.which("sh") or "/bin/sh", "-c", SCRIPT]),
     "journal": (JOURNAL_QUEUE, ["run", "chaos.handlers.journal:registry"], []),
     "transfers": (TRANSFER_QUEUE, ["run", "chaos.handlers.transfers:agent"], []),
+    "scripts": (
+        SCRIPT_QUEUE,
+        ["run", "chaos.handlers.scripts:agent"],
+        ["--slots", "8", "--lease-ttl-ms", str(SCRIPT_LEASE_MS), "--drain-timeout-ms", "0"],
+    ),
     "workflows": (WORKFLOW_QUEUE, ["run", "chaos.handlers.workflows:agent"], []),
 }
 
@@ -74,6 +82,10 @@ class Agents:
     async def kill(self, *names: str) -> None:
         await asyncio.to_thread(kill, [self._processes[name] for name in names])
 
+    def terminate(self, *names: str) -> None:
+        for name in names:
+            send_signal(self._processes[name], signal.SIGTERM)
+
     def pause(self, *names: str) -> None:
         for name in names:
             send_signal(self._processes[name], signal.SIGSTOP)
@@ -95,7 +107,7 @@ class Agents:
             *("--endpoints", self._endpoints, "--slots", "2", "--lease-ttl-ms", str(LEASE_MS)),
             *arguments,
         ]
-        environment = node_environment(os.environ)
+        environment = node_environment(os.environ) | {"CHAOS_WORKER": name}
         if self.credentials_file is not None:
             environment["COORD_CREDENTIALS"] = str(self.credentials_file)
         self._processes[name] = spawn_detached(command, self.log_path(name), environment)

@@ -375,7 +375,8 @@ def test_what_nemeses_need_is_known_before_the_run() -> None:
     with pytest.raises(ScheduleError, match="delay needs what this run has not: delay"):
         parse_specs("kill+delay", {"delay"})
     names = {name for spec in parse_specs("all", {"agents", "loss"}) for name, _ in spec.parts}
-    assert set(NEMESES) - names == {"agent-kill", "agent-zombie", "agent-partition", "loss"}
+    of_agents = {"agent-kill", "agent-drain", "agent-zombie", "agent-partition"}
+    assert set(NEMESES) - names == {*of_agents, "loss"}
 
 
 @pytest.mark.parametrize("name", NEMESES)
