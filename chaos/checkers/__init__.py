@@ -15,6 +15,7 @@ from chaos.checkers.queue import check_queue
 from chaos.checkers.register import linearizable_as
 from chaos.checkers.result import Checker
 from chaos.checkers.schedules import check_schedules
+from chaos.checkers.scripts import check_scripts
 from chaos.checkers.sets import check_sets
 from chaos.checkers.topics import check_topics
 from chaos.checkers.transfers import check_transfers
@@ -39,5 +40,6 @@ CHECKERS: dict[str, Checker] = {
     "agents": check_agents,
     "journal": check_journal,
     "transfers": check_transfers,
+    "scripts": check_scripts,
     "workflows": check_workflows,
 }

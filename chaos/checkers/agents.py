@@ -5,7 +5,7 @@ The evidence is what the cluster acknowledged to the submitters, and the state a
 - No acknowledged task is missing, no task exists twice, and no task exists that nobody submitted.
 - A committed result comes from the last attempt that was handed out, and from that very task. So
   the cluster accepted no result of a zombie.
-- After the faults have healed, every task completes within a bounded time.
+- After the faults have healed, every task that no client cancelled completes within a bounded time.
 
 Not verified: the answers that agents received, because agents keep no history. The workload `tasks`
 judges those with clients of its own.
@@ -30,7 +30,11 @@ def check_agents(events: Sequence[HistoryEvent], bounds: CheckBounds) -> CheckRe
         return judged((), {"submitted": len(submits)}, enough=False)
     tasks: list[Mapping[str, Any]] = final.result
     wrong = [*_missing(submits, tasks), *_surplus(submits, tasks, final)]
-    wrong += [(line, [final]) for task in tasks for line in _wrong_end(task)]
+    cancels = {
+        call.invoke.key for call in made if call.invoke.f == "cancel" and call.type != "fail"
+    }
+    kept = [task for task in tasks if task["state"] != "CANCELLED" or task["task"] not in cancels]
+    wrong += [(line, [final]) for task in kept for line in _wrong_end(task)]
     acknowledged = {call.result["task"] for call in submits if call.ok}
     there = {task["task"] for task in tasks}
     facts = {

@@ -17,7 +17,7 @@ from chaos.report.index import write_document, write_index
 from chaos.run.matrix import Cell, CellResult, load, order, run_cells, worst_per_cell
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS
 from coord.common.escapes import escape_text
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
@@ -128,7 +128,7 @@ def cells_of(
 
 def _columns(text: str) -> list[tuple[str, ...]]:
     if text == "all":
-        return [(name,) for name in WORKLOADS]
+        return [(name,) for name in GENERAL_WORKLOADS]
     return [workload_names(one.replace("+", ",")) for one in text.split(",")]
 
 

@@ -31,7 +31,7 @@ from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS, ClusterError
 from chaos.testbed.hardware import HardwareError
 from chaos.testbed.network import NetworkError
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS, WORKLOADS
 from chaos.workloads.base import WorkloadOptions
 from coord.client import ClusterStatus
 from coord.common.terminal.entry import complain
@@ -59,7 +59,7 @@ def run(
         str,
         typer.Option(
             metavar="NAME,...",
-            help=f"Workloads to run: {', '.join(WORKLOADS)}; or all. "
+            help=f"Workloads to run: {', '.join(WORKLOADS)}; or all, which omits scripts. "
             f"The default is none with --worker, and {targets.CLUSTER_WORKLOADS} with --cluster.",
         ),
     ] = "register",
@@ -409,7 +409,7 @@ def lacks(name: str, workloads: Iterable[str], *, workers: bool = False) -> froz
 def workload_names(text: str) -> tuple[str, ...]:
     """Return the workloads named in a comma-separated list, or all. End the command if a name is
     unknown."""
-    names = tuple(WORKLOADS) if text == "all" else tuple(one.strip() for one in text.split(","))
+    names = GENERAL_WORKLOADS if text == "all" else tuple(one.strip() for one in text.split(","))
     for name in names:
         if name not in WORKLOADS:
             fail(f"unknown workload {name!r}; choose from: {', '.join(WORKLOADS)}, all")

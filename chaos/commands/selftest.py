@@ -14,7 +14,7 @@ from chaos.run.selftest import try_store
 from chaos.stock.trial import try_stock
 from chaos.stores.broken import BROKEN
 from chaos.stores.memory import MemoryStore
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.layout import Column, Printer
 from coord.common.terminal.options import decimal, whole
@@ -73,7 +73,7 @@ async def _all(seconds: float, seed: int) -> list[tuple[str, str, Verdict, Check
 
 
 def _cases() -> Iterator[tuple[str, MemoryStore, str, Verdict]]:
-    for workload in WORKLOADS:
+    for workload in GENERAL_WORKLOADS:
         yield "right", MemoryStore(), workload, True
     for name, (make, workloads) in BROKEN.items():
         for workload in workloads:

@@ -43,6 +43,7 @@ class Recorder:
     ) -> None:
         self.events: list[HistoryEvent] = []
         self.hung: list[HungCall] = []
+        self.fault_listeners: list[Callable[[EventType, str, Any], None]] = []
         self._out, self._clock_ns = out, clock_ns
         self._started_ns = clock_ns()
         self._processes = 0
@@ -75,6 +76,8 @@ class Recorder:
     def fault(self, kind: EventType, f: str, value: Any) -> None:
         """Record that a fault begins (invoke) or is over (ok)."""
         self.record(NEMESIS, kind, f, None, value)
+        for listener in self.fault_listeners:
+            listener(kind, f, value)
 
 
 class Process:

@@ -25,6 +25,7 @@ WORKLOADS: Final = {
     "agents": "The same with real agent processes, which are killed and stopped as well.",
     "journal": "No recorded step runs again, and no effect happens twice.",
     "transfers": "A run keeps its locks until its block ends, so no transfer of money is lost.",
+    "scripts": "No two scripts run under one lock, unless a worker is frozen and then fenced out.",
     "workflows": "Each node runs once and in its turn, and every workflow ends as it should.",
 }
 PROMISES: Final = {

@@ -13,6 +13,7 @@ from chaos.workloads.limits import LimitsWorkload
 from chaos.workloads.locks import LocksWorkload
 from chaos.workloads.register import CasRegisterWorkload, RegisterWorkload
 from chaos.workloads.schedules import SchedulesWorkload
+from chaos.workloads.scripts import ScriptsWorkload
 from chaos.workloads.sets import SetWorkload
 from chaos.workloads.tasks import TasksWorkload
 from chaos.workloads.topics import TopicsWorkload
@@ -42,5 +43,9 @@ WORKLOADS: dict[str, type[Workload]] = {
         JournalWorkload,
         TransfersWorkload,
         WorkflowsWorkload,
+        ScriptsWorkload,
     )
 }
+# What "all" means: the workloads whose promises hold under every fault, and that also run on the
+# stores in memory. A script that `ctx.exec` did not start outlives the lease of a cut-off worker.
+GENERAL_WORKLOADS = tuple(name for name in WORKLOADS if name != ScriptsWorkload.name)

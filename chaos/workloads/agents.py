@@ -72,7 +72,9 @@ class AgentsWorkload(Workload):
                 left, deadline = going, loop.time() + patience_s
             await around.rest(0.1)
 
-    async def _submit(self, payload: str, client: StoreClient, process: Process) -> None:
+    async def _submit(
+        self, payload: str, client: StoreClient, process: Process, **options: Any
+    ) -> None:
         await process.call(
             "submit",
             None,
@@ -84,6 +86,7 @@ class AgentsWorkload(Workload):
                 max_attempts=MAX_ATTEMPTS,
                 backoff_initial_ms=50,
                 backoff_max_ms=200,
+                **options,
             ),
             shown=lambda task: {"task": task.task_id, "payload": payload},
         )

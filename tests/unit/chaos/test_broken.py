@@ -7,12 +7,12 @@ import pytest
 from chaos.run.selftest import try_store
 from chaos.stores.broken import BROKEN
 from chaos.stores.memory import MemoryStore
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS
 from tests.support.virtual_time import on_virtual_time
 
 SECONDS = 2.5  # more than a lease and a zombie's delay
 CASES = [
-    *(("right", MemoryStore, workload) for workload in WORKLOADS),
+    *(("right", MemoryStore, workload) for workload in GENERAL_WORKLOADS),
     *(
         (name, make, workload)
         for name, (make, workloads) in BROKEN.items()
@@ -31,4 +31,4 @@ async def test_what_is_broken_is_caught(name, make, workload) -> None:
 
 def test_every_checker_of_a_workload_has_a_store_it_catches() -> None:
     caught = {workload for _, workloads in BROKEN.values() for workload in workloads}
-    assert caught == set(WORKLOADS)
+    assert caught == set(GENERAL_WORKLOADS)

@@ -19,7 +19,7 @@ from chaos.report.index import PICTURE, write_index
 from chaos.report.matrix_plot import matrix_plot
 from chaos.run import matrix
 from chaos.run.matrix import LINES, Cell, CellResult, load, order, read_result, run_cells
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS, WORKLOADS
 
 CELL = Cell(3, "proxy", "kill:leader+delay", "set,bank", 5.0)
 GOOD = CellResult(CELL, 7, True, 9.5, "chaos run --seed 7", 120, 3, 900)
@@ -31,7 +31,7 @@ def test_everything_is_every_nemesis_against_every_workload() -> None:
     usable = [one for one in NEMESES.values() if WORKERS not in one.needs]
     needy = [one for one in usable if AGENTS in one.needs]
     alone = [name for name, one in WORKLOADS.items() if not one.agents]
-    assert len(cells) == 2 * (len(usable) * len(WORKLOADS) - len(needy) * len(alone))
+    assert len(cells) == 2 * (len(usable) * len(GENERAL_WORKLOADS) - len(needy) * len(alone))
 
 
 def test_rows_and_columns_may_be_combinations() -> None:

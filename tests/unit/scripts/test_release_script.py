@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from chaos.nemeses import NEMESES
-from chaos.workloads import WORKLOADS
+from chaos.workloads import GENERAL_WORKLOADS
 from scripts.lib.code_digest import code_digest
 from tests.support.old_build import RELEASES, ROOT
 
@@ -156,7 +156,7 @@ def test_the_gate_upgrades_from_every_release(clone):
 def test_the_gate_has_every_nemesis_and_every_workload(clone):
     selected = selected_by_gate(clone, "chaos")
     nemeses, workloads = zip(*re.findall(r"_once\[(.+)/(.+)\]", selected), strict=True)
-    assert set(workloads) == set(WORKLOADS)
+    assert set(workloads) == set(GENERAL_WORKLOADS)
     # This one needs a user's workers, and the test of those asserts that it occurs.
     assert sorted([*nemeses, "agent-partition"]) == sorted(NEMESES)
     assert "test_a_correct_worker_survives_every_default_fault" in selected
