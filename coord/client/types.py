@@ -511,6 +511,8 @@ class LockHolder:
     permits: int = 0
     value: bytes = b""
     remaining_ms: int = 0
+    stopping: bool = False
+    """True if a run keeps the lock until a worker has stopped an interrupted attempt."""
 
     @property
     def task_id(self) -> str:

@@ -139,7 +139,9 @@ async def force_release(cli: Remote, name: str, token: int) -> None:
         cli.out.json({"name": name, "released": True, **(task_json(run) if run else {})})
         return
     cli.out.line(f"{name} released")
-    if run is not None:
+    if run is not None and run.stopping:
+        note(f"Task {run.task_id} held it, and its work may still be running.")
+    elif run is not None:
         note(
             f"Task {run.task_id} held it, and is parked if another holder takes it before the task"
             f" continues. See: coord task explain {run.task_id}"
@@ -183,6 +185,7 @@ def holder_json(holder: LockHolder) -> dict[str, Any]:
         "holder": holder.holder,
         "session_id": holder.session_id,
         **task_json(holder),
+        **({"stopping": True} if holder.stopping else {}),
         "fencing_token": holder.fencing_token,
         "permits": holder.permits,
         "value": value_text(holder),

@@ -351,7 +351,9 @@ def _listed_holder(lock: LockInfo) -> str:
 
 
 def _name_of(one: LockInfo | LockHolder | LockWaiter | WaitLink) -> str:
-    return f"task {one.task_id}" if one.task_id else one.holder
+    holder = one.holders[0] if isinstance(one, LockInfo) and one.holders else one
+    state = " (stopping)" if isinstance(holder, LockHolder) and holder.stopping else ""
+    return f"task {one.task_id}{state}" if one.task_id else one.holder
 
 
 async def holder_of(client: Client, name: str) -> str:
