@@ -5,6 +5,7 @@ They judge the holders and queues of locks by the log's commands and the tasks' 
 - An exclusive holder is alone, and the tokens of a lock increase, also with each claim of a run.
 - A block loses its lock only through its exit, an operator, a restore, or the end or restart of its
   run. It never gets it back after a holder that it would have excluded.
+- A lock and a retry wait for the worker of an interrupted attempt: see `chaos.sim.stopping`.
 - No waiter is forgotten: a suspended run is in the queues that it waits for, the head of a queue
   does not wait for a free lock, and no deadlock remains."""
 
@@ -15,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from chaos.sim.stopping import StopChecks
 from coord.core.base.names import Name
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
@@ -72,6 +74,8 @@ class LockChecks:
         self._highest: dict[Name, int] = {}
         self._lost: set[_Grant] = set()  # by blocks whose tasks may have read under them
         self._overtaken: set[_Grant] = set()
+        self._left: set[_Grant] = set()  # whose blocks have ended, but that may wait for a worker
+        self._stops = StopChecks()
 
     def check(self, machine: Machine, commands: Sequence[Any], *, restores: bool = False) -> str:
         """Return what is wrong after an entry with these commands, or ""."""
@@ -79,20 +83,25 @@ class LockChecks:
         if not self._highest and not state.lock_tables.blocks.rows.size:
             return ""
         wrong = [*self._changes(state, commands, restores), *self._holders(state)]
+        held = {one.block: one.name[1] for one in self._grants.values() if one.block}
+        told = {at: name for at, name in held.items() if _was_told(state, at)}
+        wrong += self._stops.check(state, commands, held, told)
         if not machine.has_chores and not state.ctx.restoring:
-            wrong += [*self._of_ended_tasks(state), *_forgotten(state)]
+            wrong += [*self._of_ended_tasks(state), *_forgotten(state, self._left)]
         return wrong[0] if wrong else ""
 
     def _changes(self, state: State, commands: Sequence[Any], restores: bool) -> Iterator[str]:
         before = self._grants
         now = self._grants = {one.token: _grant(one) for one in _held(state)}
+        self._left |= {one for one in now.values() if one.block and _has_left(state, one.block)}
         for grant in [one for one in before.values() if one not in now.values()]:
             if grant.block is None:
                 continue
-            if not restores and not _may_end(state, grant, commands):
+            if not restores and grant not in self._left and not _may_end(state, grant, commands):
                 yield f"block {grant.block} lost lock {grant.name[1]} before its end"
             if _was_told(state, grant.block):
                 self._lost.add(grant)
+        self._left &= {*now.values()}
         if restores:
             self._overtaken |= self._lost
         for token in sorted(now.keys() - before.keys()):
@@ -116,8 +125,9 @@ class LockChecks:
 
     def _of_ended_tasks(self, state: State) -> Iterator[str]:
         for grant in self._grants.values():
-            task = None if grant.block is None else state.tasks.get(grant.block[0])
-            if grant.block is not None and (task is None or task.finished):
+            if grant.block is None or state.lock_tables.blocks.awaited_by(grant.block[0]):
+                continue
+            if grant in self._left or state.tasks[grant.block[0]].finished:
                 yield f"block {grant.block} holds lock {grant.name[1]} after the end of its task"
 
 
@@ -139,6 +149,10 @@ def _excludes(one: _Grant, other: _Grant) -> bool:
 def _was_told(state: State, at: BlockId) -> bool:
     block = open_blocks(state, at[0]).get(at[1]) if at[0] in state.tasks else None
     return block is not None and GRANTED in block.answer
+
+
+def _has_left(state: State, at: BlockId) -> bool:
+    return at[0] not in state.tasks or at[1] not in open_blocks(state, at[0])
 
 
 def _may_end(state: State, grant: _Grant, commands: Sequence[Any]) -> bool:
@@ -163,7 +177,7 @@ def _restarts(command: ReleaseTasks, task_id: str) -> bool:
     return any(one.task_id == task_id and one.restart is not None for one in command.items)
 
 
-def _forgotten(state: State) -> Iterator[str]:
+def _forgotten(state: State, left: set[_Grant]) -> Iterator[str]:
     holders = [_grant(one) for one in _held(state)]
     queue = [one for one in state.lock_tables.waiters.values() if kind_of(one.lock) == PLAIN]
     heads = {one.lock: _grant(one) for one in reversed(queue)}
@@ -174,7 +188,7 @@ def _forgotten(state: State) -> Iterator[str]:
     blockers: dict[BlockId | None, set[int]] = {}
     for waiter in queue:
         grant = _grant(waiter)
-        ahead = [one for one in holders if _excludes(one, grant)]
+        ahead = [one for one in holders if _excludes(one, grant) and one not in left]
         blockers[grant.block] = set()
         if not waiter.leaves_at_ms:
             blockers[grant.block] = {one.block[0] for one in ahead if one.block}

@@ -17,6 +17,7 @@ from coord.core.tasks.states import SUSPENDED
 from tests.support.lock_trials import LockTrial
 
 JOBS = "coord.core.run_locks.jobs"
+STOPPING = "coord.core.tasks.attempts.stopping"
 OF_RUNS = "coord.core.locks.of_runs"
 
 
@@ -55,6 +56,10 @@ BUGS = {
     "although it could have it": ("coord.core.locks.transitions.review", skipped),
     "was not broken": ("coord.core.run_locks.deadlocks.Search.victim", skipped),
     "was told of a deadlock": (f"{JOBS}._refuse", refuses_at_random),
+    "passed on while": (f"{OF_RUNS}.is_held_back", skipped),
+    "was retried while": ("coord.core.locks.blocks.Stopping.retry_at_ms", lambda *arguments: 0),
+    "may still be working": (f"{STOPPING}.prolong", skipped),
+    "is still awaited": (f"{STOPPING}.finish", skipped),
 }
 
 
@@ -76,9 +81,10 @@ def test_a_planted_bug_is_caught(violation, monkeypatch):
 
 
 @pytest.mark.slow
-def test_an_early_release_is_caught_in_a_cluster(monkeypatch):
-    plant(monkeypatch, "before its end")
-    assert "before its end" in failure_of(0)
+@pytest.mark.parametrize("violation", ["before its end", "passed on while"])
+def test_an_early_release_is_caught_in_a_cluster(violation, monkeypatch):
+    plant(monkeypatch, violation)
+    assert violation in failure_of(0)
 
 
 @pytest.mark.slow

@@ -3,6 +3,8 @@
 A client reads the state, chooses a request, and sends it a little later, so it races with the
 others. As a worker it enters and leaves blocks, waits for locks and children, fails and restarts.
 It also cancels and retries tasks, releases locks as an operator, and contends with its session.
+Some attempts time out. The worker of an interrupted attempt renews it, confirms that it has
+stopped, or stays silent.
 
 In half of the seeds, all runs take their locks in one order. None of them may be told of a
 deadlock."""
@@ -47,6 +49,7 @@ class LockMoves:
         self._rng = Random(f"run-locks/{seed}/{number}")
         self._is_ordered = seed % 2 == 1
         self._number, self._made = number, 0
+        self._attempts: set[tuple[str, int]] = set()  # its tasks and tokens, until it drops them
 
     def choose(self, state: State, session_id: int) -> Move:
         """Return the next request of a session."""
@@ -54,6 +57,10 @@ class LockMoves:
         tasks = [one for one in state.tasks.values() if one.queue[1] == QUEUE]
         running = [one for one in tasks if not one.finished]
         own = [one for one in running if one.lease and one.lease.session_id == session_id]
+        current = {(one.task_id, one.token) for one in own}
+        self._attempts |= current
+        if (lost := sorted(self._attempts - current)) and rng.random() < 0.3:
+            return self._stop(lost)
         if not self.drains and tasks and rng.random() < _DISTURBS:
             return self._disturb(state, tasks)
         if own and rng.random() < 0.9:
@@ -64,12 +71,25 @@ class LockMoves:
         claim = task_pb2.ClaimRequest(queues=[QUEUE], max_tasks=2, lease_ttl_ms=LEASE_MS)
         return TaskKind.CLAIM_TASKS, claim
 
+    def _stop(self, lost: list[tuple[str, int]]) -> Move:
+        """Most of these attempts have ended normally, and then the request must be harmless."""
+        draw = self._rng.random()
+        items: list[Any] = [{"task_id": one, "fencing_token": token} for one, token in lost]
+        if draw < 0.6:
+            self._attempts -= set(lost)
+        if draw < 0.5:
+            return TaskKind.RELEASE_TASKS, task_pb2.ReleaseRequest(items=items)
+        items[-1]["stop_error"] = "still running" if draw > 0.9 else ""
+        return TaskKind.HEARTBEAT_TASKS, task_pb2.HeartbeatRequest(items=items)
+
     def _unique(self) -> str:
         self._made += 1
         return f"run-{self._number}-{self._made}"
 
     def _submission(self) -> task_pb2.SubmitRequest:
         spec = task_pb2.TaskSpec(queue=QUEUE, type=self._unique(), backoff_initial_ms=20)
+        spec.attempt_timeout_ms = self._rng.choice((0, 0, 0, 150))
+        spec.total_timeout_ms = self._rng.choice((0, 0, 0, 0, 0, 600))
         return task_pb2.SubmitRequest(tasks=[spec])
 
     def _disturb(self, state: State, tasks: list[Task]) -> Move:
