@@ -1516,6 +1516,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]
+    stuck = task_pb2.HeartbeatRequest(header=HEADER)
+    stuck.items.add(task_id="t1", fencing_token=2, stop_error="e")
+    first += [(K.HEARTBEAT_TASKS, stuck, HeartbeatTasks([HeartbeatItem("t1", 2, stop_error="e")]))]
     priced = ReportedCall(1, True, "ask#0", "model", "maker", 2, 3, 4, 5, 6, 7, 8)
     calls = priced, priced._replace(nano_usd=0), priced._replace(nano_usd=None)
     calls += (priced._replace(kind=3, request=9, charges=(("a", 1),), estimated_tokens=10),)

@@ -70,6 +70,7 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"merged_into": task.merged_into} if task.merged_into else {}),
         **({"parked": task.parked} if task.parked else {}),
         **({"release": task.release} if task.release else {}),
+        **({"stop_error": task.stop_error} if task.stop_error else {}),
     }
 
 
@@ -144,6 +145,7 @@ def task_facts(
         "checkpoint": bytes_cell(task.checkpoint),
         "result": bytes_cell(task.result),
         "last error": Lines(task.last_error),
+        "stop error": Lines(task.stop_error),
         "submitted": moment(task.submitted_unix_ms),
         "finished": moment(task.finished_unix_ms),
     }

@@ -94,9 +94,8 @@ class Primitive:
 def info_of(lock: pb.LockInfo) -> LockInfo:
     holders = holders_of(lock)
     if lock.held and not holders:
-        holders = (
-            LockHolder(lock.session_id, lock.holder, lock.fencing_token, 0, b"", lock.remaining_ms),
-        )
+        grant = lock.session_id, lock.holder, lock.fencing_token
+        holders = (LockHolder(*grant, remaining_ms=lock.remaining_ms, stopping=lock.stopping),)
     return LockInfo(
         name=lock.name,
         held=lock.held,
@@ -118,7 +117,13 @@ def info_of(lock: pb.LockInfo) -> LockInfo:
 def holders_of(message: pb.LockInfo | pb.ObserveLockResponse) -> tuple[LockHolder, ...]:
     return tuple(
         LockHolder(
-            one.session_id, one.holder, one.fencing_token, one.permits, one.value, one.remaining_ms
+            one.session_id,
+            one.holder,
+            one.fencing_token,
+            one.permits,
+            one.value,
+            one.remaining_ms,
+            one.stopping,
         )
         for one in message.holders
     )

@@ -15,7 +15,7 @@ from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR
 from coord.core.explain.blockers import sees
 from coord.core.locks.blocks import LOCK_SIGNAL, Block, Stage, block_in, number_in
-from coord.core.locks.of_runs import held_by_block, waiter_of
+from coord.core.locks.of_runs import held_by_block, is_held_back, waiter_of
 from coord.core.locks.state import Waiter, share_count, shares_of, waiter_count
 from coord.core.scheduling.blockers import Blocker
 from coord.core.state import State
@@ -68,7 +68,7 @@ class LockReport:
             elif block.stage == Stage.ENTERED:
                 found.append(("LOCK_LOST", self._lost(task, block)))
                 is_taken |= not blocks.is_intact(block)
-            elif not task.finished and signal not in described:
+            elif not task.finished and block.stage != Stage.ENDED and signal not in described:
                 blocker = self.awaited(task, signal)
                 assert blocker is not None
                 found.append(("WAITING", blocker.why))
@@ -76,6 +76,25 @@ class LockReport:
         if more:
             more[0] = more[0][0], f"it uses {counted(len(more), 'more lock')}"
         return found[:_MAX_SHOWN] + more + [("LOCK_TAKEN", "")] * is_taken
+
+    def stopping(self, task: Task) -> list[tuple[str, str]]:
+        """Return what to say if the retry or the locks of a task wait for a stopping attempt."""
+        blocks = self._locks.blocks
+        if task.serial not in blocks.stopping and not blocks.awaited_by(task.serial):
+            return []
+        is_retry = task.serial in blocks.stopping and not task.finished
+        return [("STOPPING", f"{'its retry' if is_retry else 'it'} {self._stop_wait(task.serial)}")]
+
+    def _stop_wait(self, owner: int) -> str:
+        blocks = self._locks.blocks
+        serial = owner if owner in blocks.stopping else blocks.awaited_by(owner)
+        row, task = blocks.stopping[serial], self._state.tasks.get(serial)
+        who, what = "a worker", "an interrupted attempt"
+        if task is not None and sees(self._caller, task.queue):
+            who = f"worker {row.worker}" if row.worker else f"session {row.session_id}"
+            what += "" if serial == owner else f" of its descendant {task.task_id}"
+        left = duration_text(max(0, row.until_ms - max(self._now_ms, self._state.now_ms)))
+        return f"is waiting for {who} to stop {what}, whose lease expires in {left} unless renewed"
 
     def _lost(self, task: Task, block: Block) -> str:
         said, who = f"it no longer holds {_named(block)}", "a retry" if task.finished else "it"
@@ -103,10 +122,12 @@ class LockReport:
         held = f"shared by {shares} holders, the oldest being" if shares > 1 else "held by"
         if lock.session_id:
             return [f"{held} {lock.holder!a} of session {lock.session_id}"]
-        task = self._state.tasks.get(block_in(lock.holder)[0])
+        at = block_in(lock.holder)
+        task = self._state.tasks.get(at[0])
+        wait = self._stop_wait(at[0]) if is_held_back(self._locks, at) else ""
         if task is None or not sees(self._caller, task.queue):
-            return [f"{held} another task"]
-        return [f"{held} task {task.task_id}, which {self._activity_of(task)}"]
+            return [f"{held} another task" + (f", which {wait}" if wait else "")]
+        return [f"{held} task {task.task_id}, which {wait or self._activity_of(task)}"]
 
     def _may_read(self, name: Name) -> bool:
         return self._caller is None or self._caller.may(Verb.READ, Thing.LOCK, name)

@@ -60,7 +60,8 @@ class Explanation(NamedTuple):
     that is pinned to a version without workers has VERSION. While a restored cluster is on
     hold, every unfinished task has CLUSTER_ON_HOLD. A task inside `ctx.lock` has HOLDS_LOCK or
     LOCK_LOST, or WAITING while it is in the lock's queue. LOCK_TAKEN follows LOCK_LOST once the
-    lock has had another holder. A task whose code is kept has RELEASE."""
+    lock has had another holder. A task whose code is kept has RELEASE. A task whose retry or locks
+    wait for a worker has STOPPING, and one whose worker gave up that wait has STOP_ERROR."""
 
     state: TaskState
     summary: str
@@ -120,6 +121,7 @@ def explain_task(
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
+    found += locks.stopping(task) + _stop_error(task)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
     found += _release(state, task, workers)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
@@ -182,6 +184,11 @@ def _blocked_children(
             for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
                 return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
     return []
+
+
+def _stop_error(task: Task) -> list[tuple[str, str]]:
+    said = f"some of its work did not stop ({_first_line(task.stop_error)})"
+    return [("STOP_ERROR", said)] if task.stop_error else []
 
 
 def _blocking(task: Task) -> list[tuple[str, str]]:
@@ -336,7 +343,10 @@ def _waiting(
     state: State, queue: Queue, task: Task, info: TaskInfo, ahead: int, blockers: list[Blocker]
 ) -> list[tuple[str, str]]:
     found = []
-    if task.state is TaskState.SCHEDULED:
+    if task.serial in state.lock_tables.blocks.stopping:  # the time of its retry is unknown
+        error = _first_line(error_text(task)) if task.given_back is None else ""
+        found.append(("STOPPING", f"it was interrupted ({error})" if error else ""))
+    elif task.state is TaskState.SCHEDULED:
         found.append(_scheduled(state, task, info))
     if task.given_back is not None:
         if not parked_reason(task):

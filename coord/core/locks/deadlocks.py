@@ -11,7 +11,7 @@ from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.names import Name
-from coord.core.locks.blocks import block_in
+from coord.core.locks.blocks import Stage, block_in
 from coord.core.locks.of_runs import waiter_of
 from coord.core.locks.state import (
     BARRIER,
@@ -142,6 +142,8 @@ def _awaited_by(tables: LockTables, holder: Lock) -> Iterator[Name]:
         session = tables.sessions.sessions[holder.session_id]
         yield from (name for name, _ in held_by(session, LOCK_WAIT))
         return
+    if tables.blocks.rows[block_in(holder.holder)].stage == Stage.ENDED:
+        return  # it waits only for a worker
     for at in tables.blocks.of(block_in(holder.holder)[0]):
         if waiter_of(tables, at, block := tables.blocks.rows[at]) is not None:
             yield block.name

@@ -8,6 +8,8 @@ from typing import Any
 from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.paging import Step, page_limit
+from coord.core.locks.blocks import block_in
+from coord.core.locks.of_runs import is_held_back
 from coord.core.locks.state import (
     BARRIER,
     Lock,
@@ -42,6 +44,7 @@ class LockInfo(NamedTuple):
     share_count: int = 0
     limit: int = 0
     permits_used: int = 0
+    stopping: frozenset[int] = frozenset()  # the tokens of grants that wait for a stopping attempt
 
 
 def get_lock(
@@ -69,12 +72,15 @@ def get_lock(
             permits_used=tables.permits_used[key],
         )
     if lock is not None:
+        of_runs = [one for one, _ in info.shares or [(lock, 0)] if not one.session_id]
+        stopping = [one.token for one in of_runs if is_held_back(tables, block_in(one.holder))]
         info = info._replace(
             held=True,
             session_id=lock.session_id,
             holder=lock.holder,
             fencing_token=lock.token,
             remaining_ms=_remaining_ms(state, lock, now_ms),
+            stopping=frozenset(stopping),
         )
     if not count:
         return info

@@ -67,14 +67,15 @@ def lock_info(lock: LockInfo) -> lock_pb2.LockInfo:
         ],
         waiter_count=lock.waiter_count,
         kind=lock.kind,
-        holders=[lock_holder(share, remaining_ms) for share, remaining_ms in lock.shares],
+        holders=[lock_holder(one, ms, one.token in lock.stopping) for one, ms in lock.shares],
         holder_count=lock.share_count,
         limit=lock.limit,
         permits_used=lock.permits_used,
+        stopping=lock.fencing_token in lock.stopping,
     )
 
 
-def lock_holder(share: Lock, remaining_ms: int = 0) -> lock_pb2.LockHolder:
+def lock_holder(share: Lock, remaining_ms: int = 0, stopping: bool = False) -> lock_pb2.LockHolder:
     """Return a share as a message."""
     return lock_pb2.LockHolder(
         session_id=share.session_id,
@@ -83,6 +84,7 @@ def lock_holder(share: Lock, remaining_ms: int = 0) -> lock_pb2.LockHolder:
         permits=share.permits,
         value=share.value,
         remaining_ms=remaining_ms,
+        stopping=stopping,
     )
 
 

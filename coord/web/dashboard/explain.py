@@ -91,7 +91,7 @@ async def holder_chains(visit: Visit, task_ids: Sequence[str]) -> list[Link]:
 def release_remedy(kind: str, name: str, holder: LockHolder | WaitLink) -> Remedy:
     """Return the button that takes a grant away from its holder."""
     warning = "The holder may still be working"
-    if holder.task_id:
+    if holder.task_id and not (isinstance(holder, LockHolder) and holder.stopping):
         warning = f"Task {holder.task_id} is parked if another holder takes the lock first"
     fields = {"kind": kind, "name": name, "token": holder.fencing_token}
     return Remedy(

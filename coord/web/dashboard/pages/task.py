@@ -25,6 +25,7 @@ from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.failures import recovery
 from coord.web.dashboard.links import retry_remedy
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.story.chosen import read_input
@@ -50,6 +51,9 @@ async def task_page(visit: Visit) -> dict[str, object]:
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
     waited_ms = sum(span.length_ms for span in spans if span.tone == "wait")
     waits = live is not None and live.state not in {TaskState.COMPLETED, TaskState.CANCELLED}
+    if live is not None and live.state is TaskState.CANCELLED:
+        why = await optional(visit.client.tasks.explain(task.id))
+        waits = why is not None and "STOPPING" in why.reasons
     return {
         "title": task.type or f"Task {task.id}",
         "task": task,

@@ -25,6 +25,27 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "            release(ctx, tables, lock)\n        elif",
         "tests/unit/chaos/test_transfers.py",
     ),
+    mutant(
+        "cancellation-does-not-wait-for-the-worker",
+        "coord/core/tasks/lifecycle/ending.py",
+        "    stopping.begin(ctx, tables, task)\n",
+        "",
+        "tests/unit/core/test_stopping.py",
+    ),
+    mutant(
+        "any-user-confirms-a-stop",
+        "coord/core/tasks/attempts/stopping.py",
+        ".belongs_to(ctx.caller)",
+        ".belongs_to(None)",
+        "tests/unit/core/test_stopping.py",
+    ),
+    mutant(
+        "lock-passes-on-before-the-children-are-cancelled",
+        "coord/core/run_locks/jobs.py",
+        "return task is None or task.state is CANCELLED",
+        "return False",
+        "tests/unit/core/test_stopping.py",
+    ),
     mutant("writer-ignores-readers", _TRANSITIONS, "return not used", "return True", _CORE),
     mutant(
         "semaphore-ignores-the-new-permits",
