@@ -21,9 +21,10 @@ code, or death by a signal: failed, another attempt may follow. A command that r
 `"overloaded": true` or `"overloaded": {"retry_after_ms": N}` before it fails does not use up an
 attempt, like a handler that raises `Overloaded`.
 
-When a task is cancelled, its whole process group gets SIGTERM, and SIGKILL if that does not end it
-in time. What a command has left behind when it ends is removed in the same way. When the worker
-itself gets SIGKILL, its commands go on without it. Their results count for nothing, and what they
+Each command has a guard (`coord.common.processes.guard`). When a task is cancelled, the command's
+whole process tree gets SIGTERM, and SIGKILL if that does not end it in time. When a command exits
+or its run is suspended, only its process group is ended, so a daemon survives. When the worker
+itself gets SIGKILL, its commands continue without it. Their results are discarded, and what they
 do outside should carry the fencing token. Its keeper releases the tasks once they have ended.
 """
 
@@ -36,7 +37,7 @@ import contextvars
 import json
 import os
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
 from typing import Any, cast
@@ -56,6 +57,8 @@ from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
+from coord.common.processes.following import wait_for_command, wait_for_guard
+from coord.common.processes.guarded import Guarded, Policy
 from coord.security.credentials import TOKEN_VARIABLE
 
 EXIT_PERMANENT = 65
@@ -126,53 +129,66 @@ class ExecRunner:
                 claim = claim._replace(payload=await composed(parts))
         except Exception as error:
             return from_exception(error, ())
-        output = _Output(context)
         try:
             environment = {**await self._environment(context), **trace_variables(held)}
-            transport, record = await self._start(output, environment)
+            guarded = Guarded(self.command, Policy.TASK, environment)
+            output = _Output(context, partial(guarded.stop, 0))
+            transport, record = await self._start(guarded, output)
         except TaskCancelledError:
             return Stopped()
         except CoordError as error:
             return Failed(f"no token for {self.command[0]!r}: {error}")
         except OSError as error:
             return Failed(f"cannot start {self.command[0]!r}: {error}")
-        group = _ProcessGroup(transport, self._kill_after_s)
+        processes = _Processes(guarded, self._kill_after_s)
         dialogue: Dialogue | None = None
         try:
-            held.on_cancel(group.terminate)
+            held.on_cancel(processes.stop_tree)
             stdin = _Input(transport)
             stdin.write(task_as_json(claim))
             if self._dialogue:
-                dialogue = output.talk(Dialogue(context, stdin.say, group.terminate))
+                dialogue = output.talk(Dialogue(context, stdin.say, processes.stop_group))
             else:
                 stdin.close()
-            await output.exited
+            await wait_for_command(guarded)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_LAST_OUTPUT_S):
                     await output.closed
         finally:
-            group.kill()
-            own_groups().remove(record)
-            if dialogue is not None:
-                run.close()
-                await dialogue.close()
-            transport.close()
+            try:
+                await processes.end(context)
+                await output.guard_exited
+            finally:
+                guarded.close()
+                transport.close()
+                own_groups().remove(record)
+                if dialogue is not None:
+                    run.close()
+                    await dialogue.close()
         if held.cancelled.is_set() or run.is_suspended:
             return Stopped()
-        return output.outcome(transport.get_returncode())
+        return self._outcome(guarded, output)
+
+    def _outcome(self, guarded: Guarded, output: _Output) -> Outcome:
+        if guarded.errno is None:
+            return output.outcome(guarded.returncode)
+        error = OSError(guarded.errno, os.strerror(guarded.errno))
+        return Failed(f"cannot start {self.command[0]!r}: {error}")
 
     async def _start(
-        self, output: _Output, environment: Mapping[str, str]
+        self, guarded: Guarded, output: _Output
     ) -> tuple[asyncio.SubprocessTransport, int]:
-        """Start the command. Return it with its index in the worker's table of process groups."""
+        """Start the guard. Return it with its index in the worker's table of process groups."""
         record = own_groups().add(Kind.COMMAND)
         try:
             transport, _ = await asyncio.get_running_loop().subprocess_exec(
-                lambda: output, *self.command, start_new_session=True, env=environment
+                lambda: output, *guarded.argv, **guarded.options
             )
         except BaseException:
+            guarded.close()
             own_groups().remove(record)
             raise
+        guarded.spawned()
         own_groups().update(record, Kind.COMMAND, transport.get_pid())
         return transport, record
 
@@ -183,40 +199,50 @@ class ExecRunner:
         return {**os.environ, TOKEN_VARIABLE: token} if token else os.environ
 
 
-class _ProcessGroup:
-    """The process group of a command: the command, and everything it has started that stayed in the
-    group."""
+class _Processes:
+    """A command, and everything that it has started."""
 
-    def __init__(self, transport: asyncio.SubprocessTransport, kill_after_s: float) -> None:
-        self._group = transport.get_pid()
+    def __init__(self, guarded: Guarded, kill_after_s: float) -> None:
+        self._guarded = guarded
         self._kill_after_s = kill_after_s
         self._timer: asyncio.TimerHandle | None = None
+        self._is_stopping = False
 
-    def terminate(self) -> None:
-        self._signal(signal.SIGTERM)
-        self._timer = asyncio.get_running_loop().call_later(self._kill_after_s, self.kill)
+    def stop_tree(self) -> None:
+        self._is_stopping = True
+        self._guarded.stop(self._kill_after_s)
 
-    def kill(self) -> None:
+    def stop_group(self) -> None:
+        self._guarded.forward(signal.SIGTERM)
+        self._timer = asyncio.get_running_loop().call_later(
+            self._kill_after_s, self._guarded.forward, signal.SIGKILL
+        )
+
+    async def end(self, context: BaseContext) -> None:
+        """Kill the process group or, if the command was interrupted, the whole tree."""
         if self._timer is not None:
             self._timer.cancel()
-        self._signal(signal.SIGKILL)
-
-    def _signal(self, number: signal.Signals) -> None:
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._group, number)
+        if self._is_stopping or self._guarded.returncode is None:
+            self._guarded.stop(0)
+        self._guarded.dismiss()
+        await wait_for_guard(self._guarded)
+        if self._guarded.guard_died:
+            await asyncio.to_thread(self._guarded.end_leftovers)
+        if self._guarded.survivors:
+            context.logger.warning("no permission to stop processes", pids=self._guarded.survivors)
 
 
 class _Output(asyncio.SubprocessProtocol):
     """The output of a command, which is collected within bounds."""
 
-    def __init__(self, context: BaseContext) -> None:
+    def __init__(self, context: BaseContext, kill: Callable[[], None]) -> None:
         loop = asyncio.get_running_loop()
-        self.exited: asyncio.Future[None] = loop.create_future()
+        self.guard_exited: asyncio.Future[None] = loop.create_future()
         self.closed: asyncio.Future[None] = loop.create_future()
         self._open = {1, 2}
         self._stdout = bytearray()
         self._overflow = False
-        self._transport: asyncio.SubprocessTransport | None = None
+        self._kill = kill
         self._context = context
         self._stderr = _StderrLines(context)
 
@@ -225,9 +251,6 @@ class _Output(asyncio.SubprocessProtocol):
         self._stderr.dialogue = dialogue
         return dialogue
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.SubprocessTransport, transport)
-
     def pipe_data_received(self, fd: int, data: bytes) -> None:
         if fd == 2:
             self._stderr.feed(data)
@@ -235,8 +258,7 @@ class _Output(asyncio.SubprocessProtocol):
             self._stdout += data
             if len(self._stdout) > MAX_OUTPUT_BYTES:
                 self._overflow = True
-                if self._transport is not None:
-                    self._transport.kill()
+                self._kill()
 
     def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
         self._open.discard(fd)
@@ -244,8 +266,8 @@ class _Output(asyncio.SubprocessProtocol):
             self.closed.set_result(None)
 
     def process_exited(self) -> None:
-        if not self.exited.done():
-            self.exited.set_result(None)
+        if not self.guard_exited.done():
+            self.guard_exited.set_result(None)
 
     def outcome(self, returncode: int | None) -> Outcome:
         self._stderr.finish()

@@ -14,10 +14,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaos.testbed import process_tree
 from chaos.testbed.commands import UserCommand, last_lines
 from chaos.testbed.network import Network
 from chaos.testbed.proxy import Mode
+from coord.common.processes.table import descendants, running_processes
 from coord.localcluster.launch import node_environment
 from coord.localcluster.processes import ProcessState
 
@@ -113,11 +113,11 @@ class Workers:
 
     def processes(self) -> Iterator[tuple[str, int]]:
         """Yield the ID of every process of every worker, with the worker's name."""
-        table = process_tree.children_by_parent()
+        table = running_processes(or_ps=True)
         for name, worker in self._workers.items():
             if worker.process.exit_code is None:
-                for entry in process_tree.descendants(worker.process.root, table):
-                    yield name, entry.pid
+                for pid in descendants(worker.process.root, table):
+                    yield name, pid
 
     def unexpected_exits(self) -> list[WorkerExit]:
         """Return all exits so far that `kill` and `terminate` do not explain."""

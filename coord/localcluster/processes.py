@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
@@ -17,6 +16,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
+
+from coord.common.processes import table
 
 POLL_SECONDS = 0.02
 REAP_TIMEOUT_MS = 3_000
@@ -91,23 +92,10 @@ def process_state(record: ProcessRecord) -> ProcessState:
 
 def send_signal(record: ProcessRecord, number: signal.Signals) -> bool:
     """Signal the process if it is still the same one. Returns False if it is gone."""
-    try:
-        handle = os.pidfd_open(record.pid) if hasattr(os, "pidfd_open") else None
-    except OSError:
+    status = table.status_of(record.pid, or_ps=True)
+    if status is None or process_state(record) is ProcessState.DOWN:
         return False
-    try:
-        if process_state(record) is ProcessState.DOWN:
-            return False
-        if handle is None:
-            os.kill(record.pid, number)
-        else:
-            signal.pidfd_send_signal(handle, number)
-    except ProcessLookupError:
-        return False
-    finally:
-        if handle is not None:
-            os.close(handle)
-    return True
+    return table.send(record.pid, status, number)
 
 
 def wait_gone(records: Sequence[ProcessRecord], timeout_ms: int) -> list[ProcessRecord]:
@@ -160,36 +148,14 @@ def _reap(pid: int) -> None:
 
 def _look(pid: int) -> tuple[str, str] | None:
     """Return (start time, state letter) of a process, or None when there is none with this id."""
-    if Path("/proc/self/stat").exists():
-        return _look_proc(pid)
-    return _look_ps(pid)
-
-
-def _look_proc(pid: int) -> tuple[str, str] | None:
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    status = table.status_of(pid, or_ps=True)
+    if status is None:
         return None
-    # The name, in brackets, may itself contain blanks and brackets.
-    fields = stat[stat.rindex(")") + 2 :].split()
-    state, threads, started = fields[0], int(fields[17]), fields[19]
-    if state == "Z" and threads > 1:
-        state = "R"  # its first thread has ended, but others still hold its files and ports
-    return f"{_boot_id()}:{started}", state
+    if table.has_proc():
+        return f"{_boot_id()}:{status.started}", status.state.decode()
+    return time.asctime(time.gmtime(status.started)), status.state.decode()
 
 
 def _boot_id() -> str:
     # Start times count from the boot, so the same ones can come again after a reboot.
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-
-
-def _look_ps(pid: int) -> tuple[str, str] | None:
-    found = subprocess.run(
-        ["ps", "-o", "stat=,lstart=", "-p", str(pid)],
-        env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},  # every shell must see the same start time
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    state, _, started = found.stdout.strip().partition(" ")
-    return (started.strip(), state[0]) if state else None

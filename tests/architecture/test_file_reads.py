@@ -35,7 +35,6 @@ EXEMPT = {
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
     "coord.storage.backup.directory": "backups, which are binary and streamed",
-    "coord.cli.keys.guard": "/proc",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
     "coord.common.cron": "the zone files of the tzdata package",

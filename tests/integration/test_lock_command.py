@@ -9,16 +9,18 @@ import sys
 import time
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import psutil
 import pytest
 
 from coord.client import Client
+from tests.support.process_trees import DAEMON, watched
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
+linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs a subreaper")
 
 # Says who works, as a child of what was started.
 COMMAND = "sh -c 'echo $$; exec sleep 60' & echo $$; wait"
@@ -95,8 +97,72 @@ async def test_a_command_is_kept_beyond_two_leases() -> None:
         await eventually(lambda: time.monotonic() > held_until_s)
         assert all(is_running(pid) for pid in working)
         process.terminate()
-        await eventually(lambda: not is_running(process.pid), 30)
-        # What the command leaves behind when it ends by itself is its own affair, as in a shell.
-        for pid in filter(is_running, working):
-            os.kill(pid, signal.SIGKILL)
         assert await asyncio.wait_for(process.wait(), 30) == 143
+        assert [pid for pid in working if is_running(pid)] == []
+
+
+@asynccontextmanager
+async def job(address: str, line: str, script: str) -> AsyncIterator[tuple[Process, str]]:
+    """Run a line of bash as a job, with `$acquire` and the script in `$0`. Yield its first line."""
+    acquire = f"{sys.executable} -m coord.cli --endpoints {address} lock acquire l"
+    process = await asyncio.create_subprocess_exec(
+        *("bash", "-c", line, script),
+        env=os.environ | {"acquire": acquire},
+        stdin=PIPE,
+        stdout=PIPE,
+        process_group=0,
+    )
+    try:
+        yield process, (await asyncio.wait_for(process.stdout.readline(), 30)).decode()
+    finally:
+        if process.returncode is None:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+        await process.communicate()
+
+
+def kill_guard(pid: int) -> None:
+    (guard,) = psutil.Process(pid).children()
+    guard.kill()
+
+
+EVENTS = {
+    "kill": lambda pid: os.kill(pid, signal.SIGTERM),
+    "hangup": lambda pid: os.killpg(pid, signal.SIGHUP),
+    "Ctrl-C": lambda pid: os.killpg(pid, signal.SIGINT),
+    "Ctrl-Z": lambda pid: os.killpg(pid, signal.SIGTSTP),
+    "the job is killed": lambda pid: os.killpg(pid, signal.SIGKILL),
+    "the guard dies": kill_guard,
+    "a suspended holder's guard dies": lambda pid: (os.kill(pid, signal.SIGSTOP), kill_guard(pid)),
+}
+
+
+@pytest.mark.slow
+@linux_only
+@pytest.mark.parametrize("event", EVENTS)
+async def test_the_lock_outlasts_the_whole_tree(event: str) -> None:
+    line = 'exec env --default-signal $acquire --ttl-ms 6000 -- sh -c "$0"'
+    script = f"trap 'exit 0' HUP; trap 'exit 1' INT; timeout 60 sleep 60 & echo $$ $! $({DAEMON})"
+    async with local_node() as node, job(node.address, line, f"{script}; wait") as (process, pids):
+        with watched(pids) as running:
+            assert len(running()) == 3
+            EVENTS[event](process.pid)
+            async with Client(node.address) as client:
+                assert await client.locks.acquire("l", wait_ms=30_000) is not None
+                assert running() == []
+
+
+@pytest.mark.slow
+@linux_only
+async def test_a_command_keeps_nohup_its_descriptors_and_its_daemon() -> None:
+    line = 'exec nohup $acquire -- sh -c "$0" <(echo data)'
+    script = f'{DAEMON}; read go; cat "$0"; ls /proc/$$/fd; exit 3'
+    async with local_node() as node, job(node.address, line, script) as (process, daemon):
+        with watched(daemon) as running:
+            os.killpg(process.pid, signal.SIGHUP)
+            output, _ = await asyncio.wait_for(process.communicate(b"\n"), 30)
+            assert (output.decode().split(), process.returncode) == (
+                ["data", "0", "1", "2", "63"],
+                3,
+            )
+            assert len(running()) == 1

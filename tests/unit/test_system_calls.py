@@ -13,8 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from coord.cli.keys import grants, guard
+from coord.cli.keys import grants
 from coord.cli.output import Format, Output
+from coord.common.processes import table
 from coord.localcluster import processes
 from coord.node.connections import allow_many_files
 from coord.replication.host import responsive_clock
@@ -97,7 +98,7 @@ def test_the_lease_clock_of_macos_counts_sleep(monkeypatch: pytest.MonkeyPatch) 
 
 def test_the_guard_does_not_wait_for_its_own_ps() -> None:
     def children() -> set[int]:
-        return {pid for pid, parent in guard._processes_of_ps() if parent == os.getpid()}
+        return {pid for pid, one in table._from_ps("-A").items() if one.parent == os.getpid()}
 
     before = children()
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
@@ -105,10 +106,12 @@ def test_the_guard_does_not_wait_for_its_own_ps() -> None:
 
 
 def test_ps_identifies_a_process_in_every_time_zone(monkeypatch: pytest.MonkeyPatch) -> None:
-    starts = set()
+    monkeypatch.setattr(table, "has_proc", lambda: False)
+    ps = ["env", "LC_ALL=C", "TZ=UTC", "ps", "-o", "lstart=", "-p", str(os.getpid())]
+    starts = {subprocess.check_output(ps, text=True).strip()}  # as earlier releases recorded it
     for zone in ("UTC0", "JST-9"):
         monkeypatch.setenv("TZ", zone)
-        seen = processes._look_ps(os.getpid())
+        seen = processes._look(os.getpid())
         assert seen is not None
         starts.add(seen[0])
     assert len(starts) == 1

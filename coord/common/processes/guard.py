@@ -34,6 +34,7 @@ ARGUMENT, VARIABLE = "ARG_", "ENV_"
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 _NEVER = float("inf")
 _POLL_S = 0.1
+_MAX_REPORTED_PIDS = 100
 _MAX_SLEEP_S = 3_600.0
 
 
@@ -140,7 +141,7 @@ class Guard:
         self._read_orders()
         while self._to_forward:
             self._is_interrupted, number = True, self._to_forward.pop(0)
-            if self._code is None:
+            if not self._signal_group(number) and self._code is None:
                 if not self._is_subreaper:
                     self._tree.scan()  # while the command's children can still be found
                 _kill(self._command, number)
@@ -184,11 +185,12 @@ class Guard:
         was_sent = self._tree.send(signal.SIGKILL)
         self._signal_group(signal.SIGKILL)
         left = {} if was_sent or self._code is None else self._tree.scan()
-        if left and not any(table.send(pid, one, 0) for pid, one in left.items()):
-            if left.keys() == self._tree.scan().keys():  # they did not merely exit
-                self._report("survivors", *list(left)[:100])
-                return True
-        return False
+        if not left or any(table.send(pid, one, 0) for pid, one in left.items()):
+            return False
+        if left.keys() != self._tree.scan().keys():  # they have merely exited
+            return False
+        self._report("survivors", *list(left)[:_MAX_REPORTED_PIDS])
+        return True
 
     def _sleep_s(self) -> float:
         now_s = time.monotonic()

@@ -1,12 +1,12 @@
 """The owner's side of a guard (`coord.common.processes.guard`). It needs no event loop.
 
-    with Guarded(command, Policy.STEP, env) as guarded:
-        process = subprocess.Popen(guarded.argv, cwd=..., stdout=..., **guarded.options)
-        guarded.spawned()
-        while guarded.read():  # updates `errno`, `returncode` and `left_running`
-            ...  # wait until `guarded` is readable
-        process.wait()
-        guarded.end_leftovers()
+with Guarded(command, Policy.STEP, env) as guarded:
+    process = subprocess.Popen(guarded.argv, cwd=..., stdout=..., **guarded.options)
+    guarded.spawned()
+    while guarded.read():  # updates `errno`, `returncode` and `left_running`
+        ...  # wait until `guarded` is readable
+    process.wait()
+    guarded.end_leftovers()
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ class Guarded:
 
     def stop(self, grace_s: float) -> None:
         """Send the tree SIGTERM, and SIGKILL after `grace_s`; with 0, only SIGKILL. A later call
-        can shorten the time. Like every order, it is harmless before the start and after `close`."""
+        can shorten the time. Any order is harmless before the start and after `close`."""
         self._order(f"stop {grace_s}")
 
     def set_lease(self, term_at_s: float, kill_at_s: float) -> None:
@@ -142,7 +142,7 @@ class Guarded:
         self._order(f"lease {term_at_s} {kill_at_s}")
 
     def forward(self, number: int) -> None:
-        """Send a signal to the command alone."""
+        """Send a signal to the command's own process group or, without one, to the command."""
         self._order(f"forward {number:d}")
 
     def dismiss(self) -> None:

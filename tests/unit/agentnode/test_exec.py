@@ -15,6 +15,7 @@ from agentnode.runners.command import MAX_OUTPUT_BYTES, ExecRunner, task_as_json
 from coord.pb import workflow_pb2 as pb
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.loop_clock import LoopClock
+from tests.support.process_trees import DAEMON, watched
 from tests.support.waiting import eventually
 
 WORD_COUNT = Path(__file__).parents[3] / "examples" / "any_language" / "word_count.sh"
@@ -174,6 +175,27 @@ async def test_what_a_command_leaves_behind_is_ended_with_it(tmp_path: Path) -> 
     task = await run_one(shell(f"sleep 60 & echo $! > {pid_file}; echo 1"))
     assert task.results == [b"1"]
     await eventually(lambda: not alive(int(pid_file.read_text())))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a subreaper")
+@pytest.mark.parametrize("is_drained", [False, True])
+async def test_a_daemon_survives_only_a_normal_exit(tmp_path: Path, is_drained: bool) -> None:
+    client, pid = FakeClient(), tmp_path / "pid"
+    task = client.tasks.add()
+    code = f"echo $({DAEMON}) > {pid}.new; mv {pid}.new {pid}; sleep {60 * is_drained}"
+    async with running_worker(
+        client, shell(code), lease_ttl_ms=60_000, drain_timeout_ms=10, cancel_grace_ms=20_000
+    ):
+        await eventually(lambda: pid.exists() if is_drained else task.state == "completed")
+    with watched(pid.read_text()) as running:
+        assert (task.state, len(running())) == (("released", 0) if is_drained else ("completed", 1))
+
+
+async def test_a_script_needs_no_interpreter_line(tmp_path: Path) -> None:
+    (script := tmp_path / "script").write_text("echo $1")
+    script.chmod(0o755)
+    assert (await run_one(ExecRunner([str(script), "7"]))).results == [b"7"]
 
 
 async def test_commands_run_side_by_side(tmp_path: Path) -> None:

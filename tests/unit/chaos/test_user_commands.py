@@ -10,7 +10,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from chaos.testbed import process_tree
 from chaos.testbed.commands import UserCommand, last_lines
 from tests.support.waiting import eventually
 
@@ -47,11 +46,6 @@ async def test_a_command_that_exits_leaves_nothing_running(tmp_path: Path) -> No
         assert not any(one.is_running() for one in processes)
     finally:
         await command.kill()
-
-
-def test_ps_finds_this_process_as_proc_does() -> None:
-    for table in (process_tree._from_ps(), process_tree._from_proc()):
-        assert (os.getpid(), os.getppid()) in {(one.pid, one.parent) for one in table}
 
 
 def test_the_end_of_a_log_is_plain_text(tmp_path: Path) -> None:
