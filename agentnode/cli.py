@@ -27,7 +27,12 @@ from agentnode.base import identity, logs
 from agentnode.base.exit_status import REASON_FILE_VARIABLE
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.tracing import start_export
-from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
+from agentnode.config import (
+    DEFAULT_DRAIN_TIMEOUT_MS,
+    DEFAULT_LEASE_TTL_MS,
+    DEFAULT_STOP_TIMEOUT_MS,
+    WorkerConfig,
+)
 from agentnode.errors import ClusterUnreachableError, LoadError, WorkerRefusedError
 from agentnode.handler.registry import Registry
 from agentnode.offline import cli as offline
@@ -138,6 +143,14 @@ RestartStuck = Annotated[
         help="Restart after all slots have been stuck for this long (0 = never)",
     ),
 ]
+StopTimeout = Annotated[
+    int,
+    typer.Option(
+        "--stop-timeout-ms",
+        help="How long a lock or a workspace waits for the threads and commands of interrupted"
+        " steps",
+    ),
+]
 Reload = Annotated[
     bool, typer.Option("--reload", help="Restart when a Python file changes (for development)")
 ]
@@ -234,6 +247,7 @@ def run(
     debug: Debug = False,
     keep_releases: KeepReleases = False,
     dry_run: DryRun = False,
+    stop_timeout_ms: StopTimeout = DEFAULT_STOP_TIMEOUT_MS,
 ) -> None:
     """Serve the handlers of a Python module."""
     if dry_run and not keep_releases:
@@ -257,7 +271,9 @@ def run(
         registry = load_registry(module)
     except LoadError as error:
         stop(EXIT_USAGE, str(error))
-    config = _config(queues or ",".join(registry.queues), process, restart_stuck_after)
+    config = _config(
+        queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
+    )
     release = _release(registry, config, module, dry_run=dry_run) if keep_releases else None
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
@@ -331,7 +347,12 @@ app.command("replay")(offline.replay)
 app.command("check")(offline.check)
 
 
-def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> WorkerConfig:
+def _config(
+    queues: str,
+    process: Process,
+    restart_stuck_after_ms: int = 0,
+    stop_timeout_ms: int = DEFAULT_STOP_TIMEOUT_MS,
+) -> WorkerConfig:
     try:
         return WorkerConfig(
             queues=tuple(queue.strip() for queue in queues.split(",")),
@@ -343,6 +364,7 @@ def _config(queues: str, process: Process, restart_stuck_after_ms: int = 0) -> W
             drain_timeout_ms=process.drain_timeout_ms,
             connect_timeout_ms=process.connect_timeout_ms,
             restart_stuck_after_ms=restart_stuck_after_ms,
+            stop_timeout_ms=stop_timeout_ms,
         )
     except ValueError as error:
         stop(EXIT_USAGE, str(error))

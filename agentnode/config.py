@@ -17,6 +17,7 @@ SILENT_LEASES = 2
 SILENT_S = 30.0
 DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000
+DEFAULT_STOP_TIMEOUT_MS = 300_000
 
 _T = TypeVar("_T")
 
@@ -60,6 +61,8 @@ class WorkerConfig:
     # Exit, so that a supervisor can restart the worker, after all slots have been stuck for this
     # long. 0 means never.
     restart_stuck_after_ms: int = 0
+    # How long a lock or a workspace waits for the threads and commands of interrupted steps.
+    stop_timeout_ms: int = DEFAULT_STOP_TIMEOUT_MS
 
     def __post_init__(self) -> None:
         if isinstance(self.queues, str) and len(self.queues) > 1:
@@ -74,6 +77,7 @@ class WorkerConfig:
             ("checkpoint_delay_ms", 0, 600_000),
             ("connect_timeout_ms", 0, 86_400_000),
             ("restart_stuck_after_ms", 0, 86_400_000),
+            ("stop_timeout_ms", 0, 86_400_000),
         ):
             value = to_ms(getattr(self, name))
             object.__setattr__(self, name, value)

@@ -23,6 +23,7 @@ from agentnode.errors import (
 )
 from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
+from agentnode.handler.commands import ExecResult
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.current import current_context
 from agentnode.handler.locks import TaskLockGrant
@@ -83,6 +84,7 @@ __all__ = [
     "Debounce",
     "DefinitionWarning",
     "Event",
+    "ExecResult",
     "ExecRunner",
     "FailedPreconditionError",
     "FileSnapshot",

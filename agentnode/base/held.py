@@ -14,8 +14,10 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from agentnode.base.logs import get_logger
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.spending import Spending
+from agentnode.base.work.activity import STOP_GRACE_S, Activity
 from agentnode.errors import TaskCancelledError
 from coord.common import clock
 from coord.common.records import dataclass
@@ -24,7 +26,13 @@ if TYPE_CHECKING:
     from coord.client.transport.preconditions import Unchanged
     from coord.common.tracing.spans import Span
 
+STOPPING_LEVEL = 12  # from here on, the cluster waits for an interrupted attempt that has locks
 _MAX_MARGIN_S = 1.0
+_UNSTOPPED = (
+    "{what} was still running after {limit_s:g} s, so its lock or workspace stopped waiting for it,"
+    " and it may overlap later work. Check what it has changed. Run commands with ctx.exec, give"
+    " blocking calls a timeout, or raise the worker's --stop-timeout-ms"
+)
 SIGNALLED = "a signal has reached the worker's subprocesses"
 
 # The error reasons which mean that the worker no longer holds the task.
@@ -89,6 +97,9 @@ class HeldTask:
         self.lease_start = lease_start
         self._lease_s = claim.lease_ttl_ms / 1000 - margin_s(claim.lease_ttl_ms / 1000)
         self.spending = Spending(claim)
+        self.activity = Activity()
+        if claim.handover is not None and claim.handover.locks:
+            self.activity.has_locks = True
         self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()
         self.cancel_reason: CancelReason | None = None
@@ -183,9 +194,17 @@ class HeldTask:
         self.cancel_reason = reason
         self.cancel_detail = detail
         self.cancelled.set()
+        self.activity.cancel(max(0, min(STOP_GRACE_S, self.lease_expires - clock.now_s())))
         callbacks, self._cancel_callbacks = self._cancel_callbacks, []
         for callback in callbacks:
             callback()
+
+    def stop_timed_out(self, what: object) -> None:
+        """Log that work has outlasted the wait for it, and leave that error for a heartbeat."""
+        error = _UNSTOPPED.format(what=what, limit_s=self.activity.limit_s)
+        get_logger("agentnode.worker").error("work did not stop", **self.log_fields, error=error)
+        if self.claim.feature_level >= STOPPING_LEVEL:
+            self.activity.stop_error = error
 
     def on_cancel(self, callback: Callable[[], object]) -> None:
         """Call `callback` when the handler is told to stop, or at once if that has happened

@@ -29,7 +29,7 @@ from datetime import datetime
 from functools import cached_property
 from pathlib import Path
 from random import Random
-from types import EllipsisType
+from types import EllipsisType, MethodType
 from typing import Any, ParamSpec, TypeVar, Unpack, overload
 from uuid import UUID
 
@@ -43,6 +43,7 @@ from agentnode.handler.base_context import MAX_CHECKPOINT_BYTES, BaseContext
 from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, ChildHandle, blocking
+from agentnode.handler.commands import CommandLine, Environment, ExecResult, Execution, Word
 from agentnode.handler.locks import AsyncLockBlock, BlockingLockBlock, TaskLockGrant
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
 from agentnode.handler.nondeterminism.values import RecordedValues
@@ -172,6 +173,28 @@ class AsyncTaskContext(BaseContext):
         See `TaskContext.once`."""
         origin = self._run.origin()
         return self._run.to_await(self._once(origin, act, args, kwargs, key, repeatable), origin)
+
+    @returns_coroutine
+    def exec(
+        self,
+        command: CommandLine,
+        *,
+        cwd: Word | None = None,
+        env: Environment | None = None,
+        input: str | bytes | None = None,  # noqa: A002 - as in `subprocess`
+        timeout_ms: Duration | None = None,
+        check: bool = False,
+        key: str | None = None,
+    ) -> Coroutine[Any, Any, ExecResult]:
+        """Run a command. Cancelling the call ends its whole process tree. See
+        `TaskContext.exec`."""
+        execution = Execution(
+            self._run, command, cwd=cwd, env=env, input=input, timeout_ms=timeout_ms, check=check
+        )
+        if execution.is_enclosed:
+            return self._run.to_await(execution.exec(), self._run.origin())
+        function, data = execution.as_call(blocks=False)
+        return self.step(function, key=key, **data)
 
     @returns_coroutine
     def now(self) -> Coroutine[Any, Any, datetime]:
@@ -450,6 +473,11 @@ class AsyncTaskContext(BaseContext):
         key: str | None,
         policy: Policy | None,
     ) -> Any:
+        if type(function) is MethodType and function == self.exec:
+            (function, kwargs), args = (
+                Execution(self._run, *args, **kwargs).as_call(blocks=False),
+                (),
+            )
         call = self._run.step_of(function, args, kwargs, key, origin.inside)
         return await self._new_call(self._run, call, origin).step(policy)
 
@@ -465,6 +493,8 @@ class AsyncTaskContext(BaseContext):
         for argument in (*args, *kwargs.values()):
             if type(argument) is ApprovalCoroutine:
                 argument.refuse()
+        if type(act) is MethodType and act == self.exec:
+            (act, kwargs), args = Execution(self._run, *args, **kwargs).as_call(blocks=False), ()
         call = effect_of(act, args, kwargs, key)
         return await self._new_call(self._run, call, origin).once(repeatable)
 
@@ -539,6 +569,11 @@ class TaskContext(BaseContext):
         StepRunningError if another thread is running the same step.
         """
         self._check_process()
+        if type(function) is MethodType and function == self.exec:
+            (function, kwargs), args = (
+                Execution(self._run, *args, **kwargs).as_call(blocks=True),
+                (),
+            )
         origin = self._run.origin(function)
         call = self._run.step_of(function, args, kwargs, key, origin.inside)
         policy = current_policy(self._run)
@@ -578,8 +613,45 @@ class TaskContext(BaseContext):
         record that it did not happen and can be retried.
         """
         self._check_process()
+        if type(act) is MethodType and act == self.exec:
+            (act, kwargs), args = Execution(self._run, *args, **kwargs).as_call(blocks=True), ()
         call = effect_of(act, args, kwargs, key)
         return self._new_call(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
+
+    def exec(
+        self,
+        command: CommandLine,
+        *,
+        cwd: Word | None = None,
+        env: Environment | None = None,
+        input: str | bytes | None = None,  # noqa: A002 - as in `subprocess`
+        timeout_ms: Duration | None = None,
+        check: bool = False,
+        key: str | None = None,
+    ) -> ExecResult:
+        """Run a command, given as a list of words or as a line for `/bin/sh`, and return its exit
+        code and output. In a handler, the call is a step. Inside a step, an effect or a tool, it
+        just runs.
+
+        The command's whole process tree ends on a timeout, a cancellation, a drain, a lost lease or
+        a crash. What it leaves in the background lives until the run leaves the worker.
+
+        `env` replaces the worker's environment, as in `subprocess`, and is never stored. `input` is
+        sent to standard input. Output is decoded as UTF-8, and a stream over 1 MiB loses its
+        middle.
+
+        Raises TimeoutError after `timeout_ms`, and OSError if the command cannot start. With
+        `check`, raises `subprocess.CalledProcessError` unless the exit code is 0.
+        """
+        self._check_process()
+        execution = Execution(
+            self._run, command, cwd=cwd, env=env, input=input, timeout_ms=timeout_ms, check=check
+        )
+        if execution.is_enclosed:
+            return execution.exec_blocking()
+        function, data = execution.as_call(blocks=True)
+        result: ExecResult = self.step(function, key=key, **data)
+        return result
 
     def now(self) -> datetime:
         """Return the current time as an aware datetime in UTC. Each call is recorded like a step,

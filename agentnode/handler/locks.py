@@ -152,6 +152,7 @@ class _LockBlock:
 
         async def send(call: JournalCall) -> JournalEntry:
             core = run.services.client()._core
+            self._locks.report(has_locks=True)
             try:
                 entry = await enter_lock(
                     core, call, name, shared=self._shared, wait_ms=self._wait_ms

@@ -139,6 +139,7 @@ class Agent(_RegistryHolder):
         drain_timeout_ms: Duration | None = None,
         connect_timeout_ms: Duration | None = None,
         keep_releases: bool = False,
+        stop_timeout_ms: Duration | None = None,
     ) -> AbstractAsyncContextManager[Client]:
         """Run a worker on this event loop for the duration of a block: `async with agent.serve() as
         client:`. Meanwhile, any code in the process can submit tasks.
@@ -148,8 +149,8 @@ class Agent(_RegistryHolder):
         if a configured cluster is down.
 
         The options are those of `agentnode run`. `slots` defaults to 100, or to 8 if all handlers
-        run in threads. Both timeouts default to 5 seconds. `keep_releases` raises LoadError if the
-        application cannot be kept; see docs/guides/deploying.md.
+        run in threads. The drain and connect timeouts default to 5 seconds. `keep_releases` raises
+        LoadError if the application cannot be kept; see docs/guides/deploying.md.
         """
         return self._host.serve(
             {
@@ -159,6 +160,7 @@ class Agent(_RegistryHolder):
                 "resources": resources,
                 "drain_timeout_ms": drain_timeout_ms,
                 "connect_timeout_ms": connect_timeout_ms,
+                "stop_timeout_ms": stop_timeout_ms,
             },
             keep_releases=keep_releases,
         )

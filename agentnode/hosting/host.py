@@ -16,6 +16,7 @@ from os import getpid
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from agentnode.base.work.threads import LimitedExecutor
 from agentnode.config import WorkerConfig
 from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
@@ -26,7 +27,6 @@ from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runs import Run, run_of
 from agentnode.hosting.sharing import SharedBlocks
-from agentnode.hosting.threads import DaemonExecutor
 from agentnode.sdk.connections import Connections, start_test_worker
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
@@ -165,7 +165,8 @@ class Host:
 def _run_loop(work: Awaitable[Any]) -> Any:
     # With a factory, the runner leaves the thread's current event loop alone.
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-        runner.get_loop().set_default_executor(DaemonExecutor(_COROUTINE_SLOTS))
+        # With a standard pool, Ctrl-C would wait for a step that can no longer be recorded.
+        runner.get_loop().set_default_executor(LimitedExecutor(_COROUTINE_SLOTS))
         return runner.run(interruptible(work, signal.getsignal(signal.SIGINT)))
 
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from agentnode.worker.orphans import status_of
 from coord.client import Client, CoordError, SessionInfo, TaskHandle
+from coord.common.processes.table import status_of
 
 _PROCESS_LABEL: Final = "process"
 _SCRIPT_LABEL: Final = ("started_by", "agent.run")  # the embedded store applies the same rule

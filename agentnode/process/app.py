@@ -8,9 +8,11 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import structlog
 
+from agentnode.base.held import HeldTask
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
@@ -22,6 +24,7 @@ from agentnode.runners.forks import default_signals_in_forks
 from agentnode.runners.in_process import Runner
 from agentnode.runners.loop import guarded
 from agentnode.runners.sentinels import sentinels
+from agentnode.worker.exiting import exit_worker
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
@@ -31,12 +34,14 @@ from agentnode.worker.worker import Worker
 from agentnode.workspace.disk import remove_own
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
+from coord.common import clock
 from coord.common.tracing.export import flush
 
 EXIT_RESTART = 75  # as EX_TEMPFAIL: a supervisor starts it again
 _PARENT_CHECK_S = 1.0
 _LAST_SPANS_S = 2.0
 _SESSION_TTL_MS = 15_000
+_AUTO_THREADS = 1_000
 
 
 async def serve(
@@ -89,6 +94,9 @@ async def serve(
                 nodes, lambda: (client.session_id, session_ttl_ms), patient=debug
             )
         worker, releases = worker_for(client, runner, config, release, keeper)
+        if keeper is not None:
+            worker._exit = partial(_exit_to_stop, keeper)
+            _allow_anyio_threads(_AUTO_THREADS if auto_slots else config.slots)
         on_start(worker)
         watchers = [asyncio.create_task(_stop_without_parent(worker, parent_pid))]
         if suggests_slots:
@@ -117,6 +125,25 @@ async def serve(
         sys.stderr.flush()
         remove_own()
         os._exit(0)
+
+
+def _exit_to_stop(keeper: KeeperProcess, attempts: list[HeldTask]) -> None:
+    task_ids = [one.claim.task_id for one in attempts]
+    structlog.get_logger("agentnode").warning("exiting to stop running work", task_ids=task_ids)
+    flush(_LAST_SPANS_S)
+    with contextlib.suppress(OSError, ValueError):
+        sys.stderr.flush()
+        sys.stdout.flush()
+    age_s = clock.now_s() - min(one.arrived_s for one in attempts)
+    exit_worker(keeper.hand_over(), age_s)
+
+
+def _allow_anyio_threads(slots: int) -> None:
+    """Pydantic AI runs plain tools in anyio's threads, of which all runs would share 40."""
+    if "anyio" in sys.modules:
+        import anyio.to_thread
+
+        anyio.to_thread.current_default_thread_limiter().total_tokens += slots
 
 
 async def _connect(client: Client, config: WorkerConfig) -> None:

@@ -355,7 +355,8 @@ class DurableCall:
     async def _invoke(self, tries: Tries | None = None) -> Any:
         if self._files is not None:
             self._files.watch()
-        with Scope(self._run, self._call, self._slot, given := self._given) as scope:
+        tracked = self._run.tracked(self._call, self._files)
+        with Scope(self._run, self._call, self._slot, given := self._given) as scope, tracked:
             if tries is not None:
                 scope.tries, tries.scope = tries, scope
             expose = self._run.services.expose

@@ -11,6 +11,7 @@ from typing import Any, Final
 from agentnode.replay.calls import Call, name_of
 
 _SDK: Final = ("agentnode.", "coord.integrations.")
+_COMMANDS: Final = "agentnode.handler.commands"  # the application chooses their keys and data
 
 
 def inner_function(function: object) -> Any:
@@ -23,7 +24,8 @@ def inner_function(function: object) -> Any:
 def is_of_application(call: Call) -> bool:
     """Return False for the calls that the SDK and its adapters make with their own functions."""
     module = str(getattr(inner_function(call.function), "__module__", ""))
-    return not (call.internal or call.function is None or module.startswith(_SDK))
+    is_own = module.startswith(_SDK) and module != _COMMANDS
+    return not (call.internal or call.function is None or is_own)
 
 
 def given_values(call: Call) -> dict[str, Any]:

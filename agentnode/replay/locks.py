@@ -2,7 +2,9 @@
 
 A request for a lock is a durable call, but its release is not: no rule of replay judges it, and it
 takes no turn. One rule covers a replay instead. **No new call runs inside a block that does not
-hold its lock**, whether the lock was lost or an earlier execution has released it."""
+hold its lock**, whether the lock was lost or an earlier execution has released it.
+
+A release waits until the work of its block has stopped: see `agentnode.base.work.activity`."""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ import contextlib
 import json
 import math
 import threading
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Container, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
@@ -36,7 +38,6 @@ from coord.common import clock
 from coord.common.lost_locks import LOST_LOCK
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
-_OUTLAST_S: Final = 300
 _BUSY_S: Final = (
     10.0  # how long a block that awaits no durable call delays a suspension for a signal
 )
@@ -92,6 +93,7 @@ class Block:
     request: JournalEntry | None = None  # once the cluster has recorded it
     number: int = 0  # what the cluster knows it by
     is_entered: bool = False
+    is_released: bool = False
     calls: set[object] = field(default_factory=set)  # see `Locks.calling`
     granted_at: int = 0  # the position of its grant in the journal
     has_ended: threading.Event = field(default_factory=threading.Event)
@@ -123,6 +125,7 @@ class Locks:
         self._ending: set[Block] = set()  # between `end` and `release`
         self._busy_since_s = math.inf  # the first try to suspend since a call began
         self._releasing: set[asyncio.Task[None]] = set()
+        run.held.activity.locks_around = self._held_around
 
     @classmethod
     def of(cls, run: Run) -> Locks:
@@ -139,6 +142,11 @@ class Locks:
         self._open[block] = None
         _around.set((*_around.get(), block))
         return block
+
+    def report(self, *, has_locks: bool) -> None:
+        """Tell the worker whether the cluster may count this attempt as the holder of a lock."""
+        self._run.held.activity.has_locks = has_locks
+        self._run.services.leases.reported(self._run.held)
 
     def requested(self, block: Block, request: JournalEntry, *, is_new: bool) -> None:
         """Note the entry of a block's request."""
@@ -176,6 +184,11 @@ class Locks:
         return [
             one for one in [*self._open] if one in own or one.thread == handler or one.is_passed_on
         ]
+
+    def _held_around(self) -> set[Block]:
+        """A branch that was started in a block stays inside it until the lock is released."""
+        blocks = {*self._around(), *_around.get()}
+        return {one for one in blocks if one.is_entered and not one.is_released}
 
     def outdated(self, call: Call, recorded: Recorded) -> tuple[str, JournalEntry | None] | None:
         """Return why a call may not replay an outcome from before the caller's grant, and the entry
@@ -252,8 +265,9 @@ class Locks:
 
     async def outlast_calls(self) -> None:
         """Return when such branches have finished the calls that they were making in blocks."""
-        waited_s = 0.0
-        while self._acting and not self._run.held.is_cancelled and waited_s < _OUTLAST_S:
+        activity, waited_s = self._run.held.activity, 0.0
+        activity.busy(activity.delays_end)  # so that this wait counts toward the same limit
+        while self._acting and not self._run.held.is_cancelled and waited_s < activity.limit_s:
             await asyncio.sleep(pause_s := min(max(waited_s / 4, 0.001), 1))
             waited_s += pause_s
 
@@ -290,6 +304,7 @@ class Locks:
         run = self._run
         self._ending.discard(block)
         if block.number in run.history.unlocked:
+            block.is_released = True
             run.make_final(block.failures)
         elif has_failed or not run.is_recording or run.is_behind():
             self._deferred.append(block)
@@ -313,7 +328,9 @@ class Locks:
         is_settled = not run.in_threads or not run.branches.has_threads
         if suspends and self._unvisited and is_settled and not run.is_behind():
             while self._unvisited:
-                self._send(_UNKNOWN, partial(int, self._unvisited.pop()))
+                self._send(Block(_UNKNOWN, number=self._unvisited.pop()))
+        if suspends:  # only work that has outlasted the stop timeout is left, which this reports
+            await run.wait_for_work(lambda one: bool(one.locks))
         return await self.released()
 
     def _holds_up_branch(self) -> bool:
@@ -323,6 +340,8 @@ class Locks:
     def delays_suspension(self) -> bool:
         """Return whether a branch in a block awaits something other than a durable call, where a
         suspension would stop it. While another block waits, the run would also look deadlocked."""
+        if self._run.held.activity.has_locked_jobs():
+            return True
         blocks, now_s = [*self._open], clock.now_s()
         is_on_its_way = bool(self._unvisited) and self._run.is_behind()
         is_busy = bool(self._ending) or any(not one.calls for one in blocks)
@@ -340,28 +359,34 @@ class Locks:
 
     def _release(self, block: Block) -> None:
         self._run.make_final(block.failures)
-        self._send(block.name, lambda: block.number)
+        self._send(block)
 
-    def _send(self, name: str, number: Callable[[], int]) -> None:
+    def _send(self, block: Block) -> None:
         if self._run.services.hold is None:  # otherwise this is a dry run
-            task = self._run.journal.keep(self._exit(name, number))
+            task = self._run.journal.keep(self._exit(block))
             self._releasing.add(task)
             task.add_done_callback(self._releasing.discard)
 
-    async def _exit(self, name: str, number: Callable[[], int]) -> None:
+    async def _exit(self, block: Block) -> None:
         """The number is read in the order of writes, because a block may have been cancelled while
         its request was under way."""
-        run = self._run
+        run, name = self._run, block.name
 
         async def request() -> JournalEntry | None:
-            if not (block := number()):
+            if not (number := block.number):
                 return None
-            self.tokens.pop(block, None)
-            call = JournalCall(*run.held.key, f"unlock {name}{HINT_MARK}{UNLOCKED_HINT}{block}")
-            send = partial(exit_lock, run.services.client()._core, call, block)
+            self.tokens.pop(number, None)
+            call = JournalCall(*run.held.key, f"unlock {name}{HINT_MARK}{UNLOCKED_HINT}{number}")
+            send = partial(exit_lock, run.services.client()._core, call, number)
             what = f"the release of lock {name!r}"
-            return await insist(run.held, partial(exposed, run.services, what, send))
+            entry = await insist(run.held, partial(exposed, run.services, what, send))
+            self.report(has_locks=bool(self.tokens))
+            return entry
 
+        await run.wait_for_work(lambda one: block in one.locks)
+        block.is_released = True
+        if run.held.activity.busy(lambda one: block in one.locks):
+            return  # the worker has abandoned the attempt
         try:
             await run.journal.in_order(request)
         except (TaskCancelledError, PermanentError):

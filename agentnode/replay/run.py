@@ -28,6 +28,7 @@ from agentnode.base.outcome import (
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.base.spending import knows_its_step
+from agentnode.base.work.activity import STOP_GRACE_S, Work
 from agentnode.errors import (
     InsideStepError,
     PermanentError,
@@ -60,6 +61,7 @@ from coord.client.primitives.observers import Acquired
 from coord.common import clock
 
 PARKED: Final = "code that can continue it"  # what a parked run waits for
+_UNTRACKED: Final = contextlib.nullcontext()
 _CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
@@ -111,13 +113,16 @@ class RunLocks(Protocol):
 
 class StepFiles(Protocol):
     """The part that workspaces have in one new step or effect: see `agentnode.workspace.files`.
-    Only `watch` belongs to the step's own thread."""
+    Only `watch` and `writes` belong to the step's own thread."""
 
     def start(self) -> Awaitable[None]:
         """Return when the files are ready for a try."""
 
     def watch(self) -> None:
         """Note that a try begins, and notice what it does with the files."""
+
+    def writes(self) -> Callable[[], bool]:
+        """Return a function that says whether the current try may be changing files."""
 
     async def take_back(self) -> None:
         """Undo the changes of a try that another one follows."""
@@ -347,12 +352,45 @@ class Run(ABC):
             return await self._after_failure(outcome) if is_retried else outcome
         finally:
             try:
-                if self.files is not None:
-                    await self.files.close()
+                if self.locks or self.files or self.held.activity.commands:
+                    await self._leave()
             finally:
                 self._free()
 
+    async def _leave(self) -> None:
+        """Outlast the run's work, even if the attempt is cancelled now, and close its files."""
+        activity = self.held.activity
+        # A suspended run has no lease that could hold its locks back.
+        grace_s = 0 if self.is_suspended and activity.has_locks else STOP_GRACE_S
+        try:
+            while activity.commands or activity.busy(activity.delays_end):
+                activity.is_stopping = True
+                self.services.leases.reported(self.held)
+                with contextlib.suppress(asyncio.CancelledError):
+                    await self.wait_for_work(activity.delays_end)
+                    await activity.end_commands(grace_s)
+                    break
+        finally:
+            if self.files is not None:
+                await self.files.close()
+
+    async def wait_for_work(self, matters: Callable[[Work], bool]) -> None:
+        """Return when such work has stopped, or has outlasted the worker's stop timeout."""
+
+        async def report(what: object) -> None:
+            self.held.stop_timed_out(what)
+            await self.services.leases.confirm(self.held)
+
+        await self.held.activity.wait(matters, report)
+
+    def tracked(self, call: Call, files: StepFiles | None) -> AbstractContextManager[None]:
+        """Enclose a try of a step, so that locks and workspaces can wait for its work."""
+        if self.locks is None and files is None:
+            return _UNTRACKED
+        return self.held.activity.step(str(call), bool if files is None else files.writes())
+
     def _free(self) -> None:
+        self.held.activity.close()
         if self.output is not None:
             self.output.close()
         self.branches.close()
@@ -687,6 +725,7 @@ class Run(ABC):
         """Keep new calls from starting, unless an effect is running, or more steps than these."""
         with self._lock:
             is_busy = idle_steps is not None and self._open > idle_steps + self.waits.count
+            is_busy = is_busy or self.held.activity.has_locked_jobs()
             if is_busy or self.held_back or any(kind is Kind.EFFECT for kind, _ in self._exclusive):
                 return False
             self.held_back = asyncio.Event()

@@ -37,6 +37,7 @@ from agentnode.base.outcome import (
 )
 from agentnode.base.scripts import note_applications
 from agentnode.base.spending import metered_budgets
+from agentnode.base.work.activity import current_activity, current_work
 from agentnode.errors import PayloadMismatchError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import set_current_context
@@ -143,6 +144,8 @@ class RegistryRunner:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
         held.unsignalled = sentinels.watch()
+        current_activity.set(held.activity)
+        current_work.set(None)
         try:
             run = await _new_run(handler, held, services)
         except Exception as error:

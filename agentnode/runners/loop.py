@@ -86,6 +86,10 @@ def _fast_loop() -> GuardedLoop:
     class FastLoop(GuardedLoop, uvloop.Loop):  # type: ignore[misc]  # its stubs differ in names
         """The event loop of uvloop. It takes `os.environ` for a new process, as asyncio does."""
 
+        def set_default_executor(self, executor: Any) -> None:
+            super().set_default_executor(executor)
+            self._default_executor = executor  # as in asyncio, for `agentnode.base.work.loops`
+
         async def subprocess_exec(
             self, *args: Any, env: Mapping[str, str] | None = None, **options: Any
         ) -> Any:

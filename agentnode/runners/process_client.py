@@ -17,7 +17,8 @@ from typing import Any, Final, Protocol
 from agentnode.base import identity, logs
 from agentnode.base.exit_status import how_it_ended
 from agentnode.base.held import HeldTask
-from agentnode.base.process_groups import Kind, own_groups
+from agentnode.base.process_groups import Kind, own_groups, variables_for
+from agentnode.base.work.trees import kill_trees
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.runners.lease_feed import LeaseFeed
 
@@ -146,6 +147,7 @@ class HandlerProcess:
             assert self._process is not None
             code = await self._process.wait()
             how = how_it_ended(code) + (_EARLY if code >= 0 else "")
+            await self._end_work(self._process.pid)
         except Exception as error:
             how = f"failed: {error}"
         finally:
@@ -156,20 +158,32 @@ class HandlerProcess:
             for attempt in self._attempts.values():
                 attempt.crashed(self._how_it_ended or how, self.load)
 
+    async def _end_work(self, pid: int) -> None:
+        """Kill the commands of the process, which has ended, before its locks pass on."""
+        guards = own_groups().left_by(pid)
+        sessions = set(guards.values()) - {0}
+        if any(one.held.activity.has_locks for one in self._attempts.values()):
+            sessions.add(pid)  # a command such as `timeout` has left the process group
+        if sessions:
+            await asyncio.to_thread(kill_trees, lambda _, one: one.session in sessions)
+        for index in guards:
+            own_groups().remove(index)
+
     async def _start(
         self, reference: str, folder: str, stack: contextlib.ExitStack
     ) -> asyncio.StreamReader:
         ours, theirs = map(stack.enter_context, socket.socketpair())
         feed, their_feed = map(stack.enter_context, socket.socketpair(type=socket.SOCK_DGRAM))
+        environment = identity.environment_for(self._target) or os.environ
         with theirs, their_feed:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, *_COMMAND, self._main),
                 *(str(theirs.fileno()), str(their_feed.fileno()), reference, *logs.settings()),
                 stdin=asyncio.subprocess.PIPE,
-                pass_fds=(theirs.fileno(), their_feed.fileno()),
+                pass_fds=(theirs.fileno(), their_feed.fileno(), own_groups().fd),
                 start_new_session=True,
                 cwd=folder,
-                env=identity.environment_for(self._target),
+                env={**environment, **variables_for(own_groups().fd, shared=True)},
             )
         stack.callback(own_groups().remove, own_groups().add(Kind.HANDLERS, self._process.pid))
         self._group = self._process.pid

@@ -26,9 +26,11 @@ from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
+from agentnode.base.process_groups import own_groups
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.base.tracing import continued, start_export
 from agentnode.base.version import running_as
+from agentnode.base.work.loops import tracking_work
 from agentnode.errors import LoadError
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
@@ -70,6 +72,7 @@ class _Worker:
         self._last_number = 0
         self._held = {held.key}  # nothing once the attempt has ended
         self._spending = held.spending
+        self._activity = held.activity.has_locks, False, ""  # as the worker knows it
         self._output = Emitter(lambda: self._held, self._send_output)
         self._output.leader(1)  # the worker takes output at any time
 
@@ -158,6 +161,10 @@ class _Worker:
 
     def reported(self, held: HeldTask) -> None:
         self._send_charges()
+        activity = held.activity.has_locks, held.activity.is_stopping, held.activity.stop_error
+        if activity != self._activity:
+            self._activity = activity
+            self.say({"activity": activity})
         report = held.pending()
         held.confirm(report)
         if report.checkpoint is not None or report.progress_permille is not None:
@@ -276,7 +283,7 @@ async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
     asyncio.get_running_loop().add_reader(leases.end, leases.drain)
     _pulse(writer)
     workers: dict[int, _Worker] = {}
-    with guarded(), default_signals_in_forks():
+    with guarded(), default_signals_in_forks(), tracking_work():
         async with asyncio.TaskGroup() as attempts:
             while message := await _next_message(reader):
                 token = message["token"]
@@ -301,6 +308,7 @@ def _held_task(message: dict[str, Any], leases: LeaseFeed) -> HeldTask:
     claim = wire.claim_from_json(message["claim"])
     held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
     held.arrived_s = message["arrived_s"]
+    held.activity.limit_s = message["stop_limit_s"]
     held.catch_up = leases.drain
     leases.update(held)
     return held
@@ -309,6 +317,7 @@ def _held_task(message: dict[str, Any], leases: LeaseFeed) -> HeldTask:
 def main(load: Callable[[str], Registry] = load_registry) -> None:
     fd, lease_fd, reference, log_format, log_level = sys.argv[1:]
     logs.configure(log_format, log_level)
+    os.set_inheritable(own_groups().fd, False)
     identity.receive()  # before the handlers are loaded, which may make clients
     registry: Registry | LoadError
     try:

@@ -132,7 +132,8 @@ class _Apart:
         news = asyncio.ensure_future(self._tell_news())
         self._process.add(self)
         try:
-            self._say({"claim": claim, "arrived_s": self.held.arrived_s})
+            limit_s = self.held.activity.limit_s
+            self._say({"claim": claim, "arrived_s": self.held.arrived_s, "stop_limit_s": limit_s})
             self.held.on_end_by(self._tell_end)
             self.held.on_cancel(self._cancel)
             return await self._ending
@@ -168,6 +169,9 @@ class _Apart:
             self._lending.enter_context(self._services.lend_slot(self.held, process=is_alone))
         elif "lend" in message:
             self._lending.close()
+        elif "activity" in message:
+            activity = self.held.activity
+            activity.has_locks, activity.is_stopping, activity.stop_error = message["activity"]
         elif "report" in message:
             checkpoint, progress = message["report"]
             self.held.report(checkpoint=wire.bytes_from_json(checkpoint), progress=progress)
@@ -278,7 +282,15 @@ class _Apart:
         news = {"cancel": self.held.cancel_reason, "detail": self.held.cancel_detail}
         self._say(news)
         loop = asyncio.get_running_loop()
-        self._killing = loop.call_later(self._kill_after_s, self._give_up)
+        self._killing = loop.call_later(self._kill_after_s, self._end_grace)
+
+    def _end_grace(self) -> None:
+        """A handler that has ended, and only waits for its work, is not ignoring anything."""
+        if self.held.activity.is_stopping:
+            loop = asyncio.get_running_loop()
+            self._killing = loop.call_later(self.held.activity.limit_s, self._give_up)
+        else:
+            self._give_up()
 
     def _give_up(self) -> None:
         self.is_stuck = True

@@ -21,6 +21,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
+from agentnode.base.work.commands import running_commands
 from coord.client.transport.preconditions import Unchanged
 
 _ECHO_TIMEOUT_S: Final = 5.0
@@ -129,9 +130,10 @@ class _Sentinels:
         # In this order, a child that is reaped in between is noticed.
         has_children, reaped = _has_children_in_group(), _usage_of_reaped_children()
         is_exposed = has_children or reaped != self._reaped
-        is_service = apart and self._outer.was_signalled(ask=True)
+        has_commands = bool(running_commands)  # of `ctx.exec`, each in its own group
+        is_service = (apart or has_commands) and self._outer.was_signalled(ask=True)
         if is_service or self._inner.was_signalled(ask=is_exposed):
-            self._group_hits += is_exposed
+            self._group_hits += is_exposed or (is_service and has_commands)
             self._service_hits += is_service or self._outer.was_signalled(ask=True)
             self.stop()  # a notebook or a server may continue after the signal
             self.start()

@@ -15,6 +15,9 @@ The worker measures a lease on its monotonic clock, from the moment when it *sen
 renewed it. The cluster counts from the moment when it applied that call, which is later. So the
 worker gives up a lease before anybody else can get the task. A margin allows for clocks that run at
 different speeds, and for handlers that take a moment to stop.
+
+An attempt with locks keeps its heartbeats after its lease has ended, until its work has stopped.
+The cluster refuses them, but holds the locks back for as long as they arrive.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report, loss_level
 from agentnode.base.logs import get_logger
@@ -135,6 +138,13 @@ class Heartbeats:
         nobody has answered."""
         return await self._beat([held]) and not held.lost
 
+    async def report_stop_error(self, held: HeldTask) -> None:
+        """Send the error about work that did not stop. This tries for the duration of a lease."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(held.claim.lease_ttl_ms / 1000):
+                while held.key in self._held and not await self._beat([held]):  # noqa: ASYNC110
+                    await asyncio.sleep(_RETRY_S)
+
     async def confirm_claim(self, held: HeldTask) -> bool:
         """Like `confirm`, before the handler starts. There are no checkpoints to keep in order, so
         many late claims share a request instead of delaying the renewals one by one."""
@@ -203,7 +213,9 @@ class Heartbeats:
                 self._outage.failed(error, tasks=len(items))
                 return False
             self._outage.worked()
-            for task, report, result in zip(held, reports, results, strict=True):
+            for task, item, report, result in zip(held, items, reports, results, strict=True):
+                if item.stop_error and item.stop_error == task.activity.stop_error:
+                    task.activity.stop_error = ""
                 self._take_result(task, report, result, sent_at)
             return True
 
@@ -216,6 +228,8 @@ class Heartbeats:
             held.confirm(report)
             self._schedule(held, sent_at)
         elif result.error.reason in LOST_REASONS:
+            held.confirm(report)
+            self._set_due(held, sent_at + held.claim.lease_ttl_ms / 3000)
             self._lose(held, result.error.reason)
         else:
             # The report is at fault, not the lease. It must never be repeated.
@@ -236,8 +250,9 @@ class Heartbeats:
             self._lose(held, "no heartbeat succeeded before its lease expired")
 
     def _lose(self, held: HeldTask, detail: str) -> None:
-        self.remove(held)
-        if held.settling:
+        if not held.activity.has_locks:
+            self.remove(held)
+        if held.settling or held.lost:
             # The store answers the commit itself. Only its retries are pointless from here on.
             held.lost = True
             return
@@ -268,6 +283,7 @@ def _item(held: HeldTask, report: Report) -> HeartbeatItem:
         fencing_token=held.claim.fencing_token,
         checkpoint=report.checkpoint,
         progress_permille=report.progress_permille,
+        stop_error=held.activity.stop_error,
     )
 
 

@@ -44,6 +44,9 @@ class Link:
     def has_backlog(self) -> bool:
         return bool(self._unsent)
 
+    def fileno(self) -> int:
+        return self._end.fileno()
+
     def send(self, message: dict[str, Any]) -> None:
         if self.closed.is_set():
             return

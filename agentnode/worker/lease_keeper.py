@@ -6,7 +6,8 @@ neither depends on the interpreter that the handlers share.
 Standard input brings the credentials of the worker. FD is a socket to it. Each message on it is a
 line of JSON. The worker says which tasks it holds (`hold`, `drop`), and which session it has. A
 message without news shows that its event loop still runs. The keeper says which leases it has
-renewed, from when they count, and which ones were refused.
+renewed, from when they count, and which ones were refused. It keeps sending heartbeats for those
+until the worker drops them, because they hold back the locks of an attempt that is still stopping.
 
 The keeper renews nothing for a worker that is gone or suspended. It also stops when the event loop
 of the worker has been silent for so long that the worker will hardly finish its tasks: other
@@ -15,6 +16,8 @@ workers should get them then. Under `--debug`, it renews for as long as the work
 When the worker dies, the keeper waits for the processes that it left behind (GROUPS_FD lists them),
 and closes its session. Other workers then get its tasks without waiting for the leases to expire.
 It first kills the subprocesses of a strict worker (`agentnode.worker.subprocesses`).
+A worker that has exited to stop its work (`agentnode.worker.exiting`) says `stopped`. Its tasks are
+released without losing a lease.
 """
 
 from __future__ import annotations
@@ -35,9 +38,10 @@ from agentnode.base.ports import CoordError, HeartbeatItem
 from agentnode.base.process_groups import read_groups
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.worker.keeper_link import Link, Standing
-from agentnode.worker.orphans import adopted_from, status_of, wait_for_orphans
+from agentnode.worker.orphans import adopted_from, wait_for_orphans
 from agentnode.worker.subprocesses import end_subprocesses
 from coord.client import Client, SessionExpiredError, TaskHandle
+from coord.common.processes.table import status_of
 
 Key = tuple[str, int]
 
@@ -71,6 +75,7 @@ class Keeper:
         self._leases: dict[Key, Lease] = {}
         self._session_id = 0
         self._is_patient = False
+        self._has_stopped = False
         self._session_period_s = 5.0
         self._heard_s = time.monotonic()
         self._news = asyncio.Event()
@@ -89,6 +94,9 @@ class Keeper:
                 self._news.set()
         self._family = message.get("family", self._family)
         self._is_patient = message.get("patient", self._is_patient)
+        if "stopped" in message:
+            self._has_stopped = True
+            self._link.close()
         if "session" in message:
             self._session_id, ttl_ms = message["session"]
             self._session_period_s = ttl_ms / 4_000
@@ -133,6 +141,8 @@ class Keeper:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_PARENT_CHECK_S):
                     await self._link.closed.wait()
+        if self._has_stopped:
+            return True
         until_s = time.monotonic() + _EXIT_S
         while self._has_parent() and time.monotonic() < until_s:  # noqa: ASYNC110 - has no event
             await asyncio.sleep(_LEAST_PERIOD_S)
@@ -145,25 +155,27 @@ class Keeper:
         groups = read_groups(groups_fd)
         groups.pop(os.getpid(), None)
         with contextlib.suppress(CoordError, TimeoutError):
-            async with asyncio.timeout(4 * self._session_period_s):  # until the session expires
-                await end_subprocesses(groups_fd)
-                if not self._session_id or 0 in groups:
-                    return
-                await wait_for_orphans(groups, adopted_from(self._parent_pid, *self._family))
-            await self._spare_bystanders()
+            if self._has_stopped:
+                await self._release([*self._leases], "worker is leaving")
+            else:
+                async with asyncio.timeout(4 * self._session_period_s):  # until the session expires
+                    await end_subprocesses(groups_fd)
+                    if not self._session_id or 0 in groups:
+                        return
+                    await wait_for_orphans(groups, adopted_from(self._parent_pid, *self._family))
+                await self._spare_bystanders()
             await self._client.sessions.close(self._session_id, timeout_ms=_RELEASE_MS)
 
     async def _spare_bystanders(self) -> None:
         """Keep a task's second crash from killing isolated tasks that allow fewer losses."""
-        if all(one.standing is not Standing.LOST_ONCE for one in self._leases.values()):
-            return
-        why = "its worker died while it ran in isolation"
-        releases = [
-            self._client.tasks.release(TaskHandle(*key), reason=why, timeout_ms=_RELEASE_MS)
-            for key, one in self._leases.items()
-            if one.standing is Standing.LAST_CHANCE
-        ]
-        await asyncio.gather(*releases, return_exceptions=True)
+        if any(one.standing is Standing.LOST_ONCE for one in self._leases.values()):
+            keys = [k for k, one in self._leases.items() if one.standing is Standing.LAST_CHANCE]
+            await self._release(keys, "its worker died while it ran in isolation")
+
+    async def _release(self, keys: list[Key], why: str) -> None:
+        release = self._client.tasks.release
+        calls = [release(TaskHandle(*key), reason=why, timeout_ms=_RELEASE_MS) for key in keys]
+        await asyncio.gather(*calls, return_exceptions=True)
 
     def _has_parent(self) -> bool:
         return os.getppid() == self._parent_pid
@@ -198,12 +210,11 @@ class Keeper:
             return
         renewed, refused = [], []
         for key, result in zip(keys, results, strict=True):
-            lease = self._leases.get(key)
+            if (lease := self._leases.get(key)) is not None:
+                lease.due_s = sent_s + lease.ttl_s / 4
             if result.error is not None:
-                self._leases.pop(key, None)
                 refused.append([*key, result.error.reason])
             elif lease is not None:
-                lease.due_s = sent_s + lease.ttl_s / 4
                 renewed.append(key)
         self._link.send({"renewed": renewed, "at": sent_s, "refused": refused})
 

@@ -90,6 +90,11 @@ class KeeperProcess:
             self._drop.append(held.key)
             self._flush_soon()
 
+    def hand_over(self) -> int:
+        """Send the last changes, and return the socket's descriptor, or -1 if it is unusable."""
+        self._flush()
+        return -1 if self._link is None or self._link.has_backlog else self._link.fileno()
+
     def hear(self) -> None:
         """Read what the keeper has said so far. This is done before a lease is believed to be
         over."""

@@ -7,31 +7,12 @@ import contextlib
 import os
 import signal
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from agentnode.base.process_groups import Kind
+from coord.common.processes.table import running_processes, status_of
 
 _POLL_S: Final = 0.1
-
-
-class Status(NamedTuple):
-    """A process, as /proc describes it."""
-
-    state: bytes
-    parent: int
-    group: int
-    session: int
-    started: int  # in clock ticks since boot
-
-
-def status_of(pid: int) -> Status | None:
-    """Return None if the process does not exist, or if this system has no /proc."""
-    try:
-        with open(f"/proc/{pid}/stat", "rb") as stat:
-            fields = stat.read().rpartition(b")")[2].split()
-        return Status(fields[0], int(fields[1]), int(fields[2]), int(fields[3]), int(fields[19]))
-    except (OSError, IndexError):
-        return None
 
 
 def adopted_from(worker: int, group: int, parent: int) -> set[int]:
@@ -64,13 +45,6 @@ async def wait_for_orphans(groups: Mapping[int, Kind], pids: set[int]) -> None:
         if not left and not pids:
             return
         await asyncio.sleep(_POLL_S)
-
-
-def running_processes() -> dict[int, Status]:
-    """Return all processes except zombies, which a container may never reap."""
-    names = os.listdir("/proc") if os.path.isdir("/proc/self") else []
-    found = {int(name): status_of(int(name)) for name in names if name.isdecimal()}
-    return {pid: one for pid, one in found.items() if one and one.state not in {b"Z", b"X"}}
 
 
 def _exists(group: int) -> bool:

@@ -125,7 +125,8 @@ class PauseGuard:
         self._client.locks._grants.extend(grant, sent_s + reply.ttl_ms / 1_000)
 
     async def _renew_leases(self, own: Client, worker: Worker) -> None:
-        keys = [key for key, held in worker._unsettled.copy().items() if not held.lost]
+        unsettled = worker._unsettled.copy().items()
+        keys = [key for key, held in unsettled if not held.lost or held.activity.has_locks]
         await self._heartbeat(own, worker, keys)
         if self._is_blocked and self._is_debugged:
             unread = await self._assigned(own, worker) - {*worker._unsettled.copy()}

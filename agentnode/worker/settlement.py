@@ -8,6 +8,7 @@ worker does not hold the task any more. Then nothing of this attempt counts.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 import uuid
@@ -17,7 +18,14 @@ from dataclasses import field
 from functools import partial
 from typing import Any, cast
 
-from agentnode.base.held import LOST_REASONS, SIGNALLED, CancelReason, HeldTask, loss_level
+from agentnode.base.held import (
+    LOST_REASONS,
+    SIGNALLED,
+    STOPPING_LEVEL,
+    CancelReason,
+    HeldTask,
+    loss_level,
+)
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -53,6 +61,7 @@ _RETURN_FIRST_MS = 1_000
 _RETURN_MAX_MS = 30_000
 _MAX_RETURNS = 10_000
 _PARKING_LEVEL = 8
+_DROPPED, _ABANDONED = "task dropped", "task abandoned, outcome unknown"
 _MAY_PASS = frozenset({"TOPIC_FULL", "OFFSET_MISMATCH", "DELIVERY_LOST"})
 
 
@@ -79,7 +88,12 @@ class Settlement:
     async def settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         """Do what the outcome asks for. A cancelled attempt can at most still commit."""
         try:
-            return await self._settle(held, outcome)
+            if held.activity.stop_error:
+                await self._heartbeats.report_stop_error(held)
+            ending = await self._settle(held, outcome)
+            if ending.event in (_DROPPED, _ABANDONED):
+                await self.confirm_stop(held)
+            return ending
         finally:
             if isinstance(outcome, Done):
                 give_up_locks(outcome.locks)
@@ -89,7 +103,7 @@ class Settlement:
             return Ending("task waits", facts={"waits_for": outcome.waits_for})
         if held.lost:
             detail = held.cancel_detail
-            return Ending("task dropped", loss_level(detail), {"reason": detail})
+            return Ending(_DROPPED, loss_level(detail), {"reason": detail})
         if held.was_signalled():
             await self._store_last_checkpoint(held)
             return await self.give_back(held, f"{CancelReason.DRAIN}: {SIGNALLED}")
@@ -113,6 +127,13 @@ class Settlement:
             outcome = Failed("the handler stopped unexpectedly")
         await self._store_last_checkpoint(held)
         return await self._report_failure(held, outcome)
+
+    async def confirm_stop(self, held: HeldTask) -> None:
+        """Tell the cluster that a lost attempt has stopped, so that its locks pass on without
+        waiting for its lease to expire. The release is refused, but has that effect."""
+        if held.activity.has_locks and held.claim.feature_level >= STOPPING_LEVEL:
+            with contextlib.suppress(CoordError):
+                await self._tasks.release(held.claim)
 
     async def give_back(self, held: HeldTask, reason: str = "") -> Ending:
         """Release the task. The attempt does not count. With a `reason`, the handler has begun."""
@@ -269,7 +290,7 @@ def _refused(refusal: CoordError | None) -> Ending | None:
         return None
     unknown = isinstance(refusal, IndefiniteError)
     return Ending(
-        "task abandoned, outcome unknown" if unknown else "task dropped",
+        _ABANDONED if unknown else _DROPPED,
         logging.WARNING,
         {"reason": refusal.reason, "error": str(refusal)},
     )

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import secrets
 import signal
 import sys
@@ -19,10 +18,9 @@ from pathlib import Path
 from typing import Final
 
 from agentnode.base.process_groups import Kind, own_groups, read_groups, read_mark
-from agentnode.worker.orphans import running_processes, status_of
+from coord.common.processes.table import running_processes, send
 
 _RLIMIT_LOCKS: Final = 10  # the module `resource` has no name for it
-_SYS_PIDFD_SEND_SIGNAL: Final = 424  # many builds of Python lack `signal.pidfd_send_signal`
 _POLL_S: Final = 0.05
 
 
@@ -45,12 +43,14 @@ def _kill_marked(groups_fd: int) -> bool:
         return False
     handlers = (pid for pid, kind in read_groups(groups_fd).items() if kind is Kind.HANDLERS)
     sessions = {own_session, *handlers}
-    # Parents come first, or a script would continue with its next command.
-    candidates = sorted(
-        (one.started, pid) for pid, one in running_processes().items() if one.session in sessions
-    )
-    found = [pid for _, pid in candidates if _kill_if_marked(pid, mark, sessions)]
-    return bool(found)
+    found = [
+        (one.started, pid, one)
+        for pid, one in running_processes().items()
+        if one.session in sessions and _is_marked(pid, mark)
+    ]
+    for _, pid, one in sorted(found):  # parents first, or a script would run its next command
+        send(pid, one, signal.SIGKILL)
+    return bool(found)  # a process that may not be signalled still counts
 
 
 async def end_subprocesses(groups_fd: int) -> None:
@@ -59,16 +59,8 @@ async def end_subprocesses(groups_fd: int) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-def _kill_if_marked(pid: int, mark: int, sessions: set[int]) -> bool:
-    """The signal goes through a descriptor that is opened before the check, so it cannot reach
-    another process that has reused the ID. A process that may not be signalled still counts."""
-    import ctypes  # only needed after a crash
-
-    with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-        stack.callback(os.close, fd := os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY))
-        status, limits = status_of(pid), Path(f"/proc/{pid}/limits").read_text(encoding="ascii")
-        if status is not None and status.session in sessions and str(mark) in limits.split():
-            arguments = _SYS_PIDFD_SEND_SIGNAL, fd, signal.SIGKILL, 0, 0
-            ctypes.CDLL(None).syscall(*map(ctypes.c_long, arguments))
-            return True
-    return False
+def _is_marked(pid: int, mark: int) -> bool:
+    try:
+        return str(mark) in Path(f"/proc/{pid}/limits").read_text(encoding="ascii").split()
+    except OSError:
+        return False

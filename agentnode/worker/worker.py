@@ -11,11 +11,14 @@ overload.
 A worker that stops takes no more tasks. Handlers may finish within the drain time-out. Those that
 still run then are cancelled; their checkpoints are stored and their tasks given back, which does
 not count as an attempt.
+
+An attempt with locks is settled only when its work has stopped (`agentnode.base.work.activity`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import nullcontext
 from typing import Any, Protocol, TypeVar, cast
@@ -40,6 +43,7 @@ from agentnode.base.ports import (
 )
 from agentnode.base.tracing import attempt_span, note_ending
 from agentnode.base.version import running_as
+from agentnode.base.work.loops import tracking_work
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.charging import Reporter
@@ -70,6 +74,7 @@ from coord.common.tracing.active import active_tracer
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
 _DECLARE_S = 3.0
+_POLL_S = 0.05
 _LAST_WRITES_S = 60.0  # effects are reported for 30 s after the loss of a lease
 _UNTRACED = nullcontext()
 _T = TypeVar("_T")
@@ -116,6 +121,8 @@ class Worker:
         self._client = client
         self._runner = runner
         self.on_attempt: AttemptObserver | None = None
+        # Ends the process, if a drain cannot stop these attempts. Otherwise it waits for them.
+        self._exit: Callable[[list[HeldTask]], object] | None = None
         self._config = config
         self._slots = config.slots
         self._settled_at_s = float("-inf")  # when it last ran out of tasks
@@ -209,7 +216,7 @@ class Worker:
         recommend_strict_rules(registry)
         warn_of_nondeterminism(registry)
         remove_leftovers()
-        with running_as(self._version):
+        with running_as(self._version), tracking_work():
             await self._run()
 
     async def _ready(self) -> None:
@@ -296,6 +303,8 @@ class Worker:
                 self._stop.set()
                 await self._drain(taking)
             finally:
+                for held in self._unsettled.values():
+                    held.activity.abandon()
                 await _end(taking, stopping, *self._handlers, *self._attempts)
                 await _end(heartbeats)
         for task in (heartbeats, taking, offering):
@@ -363,6 +372,7 @@ class Worker:
             await self._settlement.give_back(held)
             return
         self._unsettled[held.key] = held
+        held.activity.limit_s = self._config.stop_timeout_ms / 1000
         self._heartbeats.add(held)  # at once: news of its loss may come in this turn of the loop
         self._all_settled.clear()
         task = asyncio.create_task(self._attempt(held, services))
@@ -441,6 +451,7 @@ class Worker:
         try:
             if not await self._is_ours(held):
                 self._log.warning("claim arrived too late", **about)
+                await self._settlement.confirm_stop(held)
                 return None
             token = claim.fencing_token
             self._log.debug("task started", **about, type=claim.type, fencing_token=token)
@@ -516,12 +527,26 @@ class Worker:
             await _first(
                 handler, self._stop_now.wait(), timeout_s=self._config.cancel_grace_ms / 1000
             )
+        if not handler.done() and held.activity.must_stop():
+            is_in_time = held.has_handler_ended or held.activity.is_stopping
+            await self._outlast(held, handler)
+            if not is_in_time:
+                return Stopped()
         if not handler.done() or handler.cancelled():
             return Stopped()
         broken = handler.exception()
         if broken is not None:
             return Failed(f"the attempt could not be run: {describe(broken)}")
         return handler.result()
+
+    async def _outlast(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> None:
+        """Keep a cancelled attempt until its handler has ended, which includes its work."""
+        activity, limit_ms = held.activity, self._config.stop_timeout_ms
+        self._log.info("waiting for work to stop", **held.log_fields, limit_ms=limit_ms)
+        await asyncio.wait({handler}, timeout=activity.limit_s)
+        if not handler.done():
+            held.stop_timed_out("the handler")
+            activity.abandon()
 
     async def _drain(self, taking: asyncio.Task[None]) -> None:
         """Ask for no more tasks, and end those that are here."""
@@ -544,10 +569,25 @@ class Worker:
         )
         for held in list(self._unsettled.values()):
             held.cancel(CancelReason.DRAIN)
-        await _first(
-            self._all_settled.wait(),
-            timeout_s=self._config.cancel_grace_ms / 1000 + _GIVE_BACK_S,
-        )
+        grace_s = self._config.cancel_grace_ms / 1000
+        await _first(self._all_settled.wait(), timeout_s=grace_s)
+        await self._until(lambda: len(self._stopping()) == len(self._unsettled), _GIVE_BACK_S)
+        if stopping := self._stopping():
+            if self._exit is not None and not self._wants_restart:
+                self._exit(stopping)
+            task_ids = [one.claim.task_id for one in stopping]
+            self._log.warning("shutdown waits for running work", task_ids=task_ids)
+            await self._until(lambda: not self._stopping(), math.inf)
+            await _first(self._all_settled.wait(), timeout_s=_GIVE_BACK_S)
+
+    def _stopping(self) -> list[HeldTask]:
+        unsettled = self._unsettled.values()
+        return [one for one in unsettled if not one.settling and one.activity.must_stop()]
+
+    async def _until(self, is_done: Callable[[], bool], timeout_s: float) -> None:
+        until_s = clock.now_s() + timeout_s
+        while not is_done() and clock.now_s() < until_s:
+            await _first(self._all_settled.wait(), timeout_s=_POLL_S)
 
 
 def _cancel_in_time(handler: asyncio.Task[Outcome], held: HeldTask) -> None:

@@ -20,6 +20,7 @@ from typing import Final
 
 import pydantic
 
+from agentnode.base.work.trees import hang_up
 from agentnode.errors import PermanentError
 from agentnode.replay.lease_paths import BASE_VARIABLE, NAME, base_directory
 from coord.client.files.directory import Limits, remove_tree
@@ -65,6 +66,7 @@ class LeaseDirectory:
             raise PermissionError(f"{base} belongs to another user")
         self._unlock = weakref.finalize(self, os.close, self._create())
         self._removing = threading.Lock()
+        self.had_processes = False
         _owners[self] = os.getpid()
         if not 0 <= clock.now_s() - _swept_s.get(base, -_SWEEP_EVERY_S) < _SWEEP_EVERY_S:
             _swept_s[base] = clock.now_s()
@@ -88,6 +90,8 @@ class LeaseDirectory:
 
     def remove_now(self) -> None:
         with self._removing:
+            if self.had_processes:
+                hang_up(str(self.path))
             with contextlib.suppress(OSError):
                 # A step that is still running finds no files, rather than some of them.
                 for root in [*self.path.iterdir()]:
@@ -124,6 +128,7 @@ def _sweep(base: Path) -> None:
             with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
                 stack.callback(os.close, descriptor := _open(path))
                 _lock(descriptor, waits=False)
+                hang_up(str(path))
                 remove_tree(path)
 
 

@@ -117,6 +117,7 @@ class Files:
 
     def _create(self, name: str, ignore: Sequence[str]) -> Workspace:
         self._disk = self._disk or LeaseDirectory(self._run.lease_path)
+        self._run.held.activity.directory = f"{self._disk.path}/"
         (root := root_of(self._run, name)).mkdir(exist_ok=True)
         return Workspace(self._run, name, root, ignore, self._numbers)
 
@@ -142,6 +143,8 @@ class Files:
             step.footprint.add(path, use)
 
     def started_process(self) -> None:
+        if self._disk is not None:
+            self._disk.had_processes = True
         if (step := self._step_of(current_step())) is not None:
             step.footprint.is_opaque = step.footprint.has_process = True
 
@@ -289,6 +292,7 @@ class Files:
                 while self._endings and self._failure is None:
                     if self._is_holding and self._has_active_steps():
                         return
+                    await self._run.wait_for_work(lambda one: not one.is_open and one.uses_files())
                     await self._record([*self._endings])
         except Exception as error:
             self.fail(error)

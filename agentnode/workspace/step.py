@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol
 
 from agentnode.base.outcome import HeldBackError
@@ -73,6 +73,10 @@ class Step:
     def watch(self) -> None:
         self._has_begun = True
         access.current_watcher.set(weakref.ref(self._files))
+
+    def writes(self) -> Callable[[], bool]:
+        footprint = self.footprint
+        return (lambda: not footprint.is_empty) if self.workspaces else bool
 
     async def failed(self, error: BaseException) -> None:
         if isinstance(error, OSError) and self.workspaces and self.call.kind is Kind.STEP:

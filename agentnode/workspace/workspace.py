@@ -106,8 +106,9 @@ class Workspace:
             await self._relocate(marked)
         needs_setup, self._needs_setup = self._needs_setup, False
         if needs_setup and self.setup is not None and self.tree.entries:
-            if inspect.isawaitable(work := await off_loop(partial(self.setup, self.root))):
-                await work
+            with self._run.held.activity.step("the workspace's setup", bool):
+                if inspect.isawaitable(work := await off_loop(partial(self.setup, self.root))):
+                    await work
             await self.check(_BY_SETUP)
 
     async def _relocate(self, paths: set[str]) -> None:

@@ -24,7 +24,7 @@ def secret_variables() -> dict[str, str]:
     """Return the values of the variables that hold secrets, by name. They are trimmed, because a
     program may trim them itself."""
     trimmed = ((name, value.strip()) for name, value in os.environ.items())
-    return {name: value for name, value in trimmed if _is_secret(name, value)}
+    return {name: value for name, value in trimmed if is_secret(name, value)}
 
 
 def is_from_environment(value: object) -> bool:
@@ -39,7 +39,8 @@ def is_from_environment(value: object) -> bool:
     return any(json.dumps(one)[1:-1] in text for one in secret_variables().values())
 
 
-def _is_secret(name: str, value: str) -> bool:
+def is_secret(name: str, value: str) -> bool:
+    """Return whether a variable with this name and value holds a secret."""
     if len(value) < _MIN_CHARS or _ORDINARY.fullmatch(value):
         return False
     is_named = _SECRET_NAME.search(name) and not _LOCATION_NAME.search(name)

@@ -1,7 +1,4 @@
-"""The default executor under `Agent.run`, which `asyncio.to_thread` uses.
-
-Both asyncio and the interpreter join the threads of a standard pool, so Ctrl-C would wait for a
-step whose result can no longer be recorded."""
+"""An executor that limits concurrent calls, but has no idle threads of its own."""
 
 from __future__ import annotations
 
@@ -15,20 +12,27 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-class DaemonExecutor(ThreadPoolExecutor):  # asyncio accepts no other base class
-    """Runs calls in at most `size` daemon threads, which exit when they are idle."""
+def _start_daemon(work: Callable[[], None]) -> None:
+    threading.Thread(target=work, name="asyncio_step", daemon=True).start()
 
-    def __init__(self, size: int) -> None:
-        super().__init__()
+
+class LimitedExecutor(ThreadPoolExecutor):  # asyncio accepts no other base class
+    """Runs calls in at most `size` threads, which `start` provides. By default these are daemon
+    threads, for which neither asyncio nor the interpreter waits at its exit."""
+
+    def __init__(
+        self, size: int, start: Callable[[Callable[[], None]], object] = _start_daemon
+    ) -> None:
+        super().__init__(size)
         self._calls: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._lock = threading.Lock()
-        self._spare = size
+        self._spare, self._start = size, start
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future: Future[T] = Future()
         with self._lock:
             if self._spare:
-                threading.Thread(target=self._work, name="asyncio_step", daemon=True).start()
+                self._start(self._work)
                 self._spare -= 1
             self._calls.append((future, partial(fn, *args, **kwargs)))
         return future

@@ -1,0 +1,153 @@
+"""The threads and subprocesses that handlers start through their event loop.
+
+asyncio has no hook for either, so a worker wraps three methods of its loop while it runs. Calls
+from outside a handler pass through unchanged."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from functools import partial
+from typing import Any, Final
+
+from agentnode.base.work.activity import current_activity
+from agentnode.base.work.threads import LimitedExecutor
+from agentnode.base.work.trees import kill_trees
+
+THREADS_PER_RUN: Final = min(32, (os.cpu_count() or 1) + 4)  # asyncio's default for a whole loop
+_hooks: dict[asyncio.AbstractEventLoop, _Hooks] = {}
+
+
+class _Thread:
+    """One call in an executor. It stands in for the executor, to get the thread's own future."""
+
+    running: Future[Any]
+    awaited: asyncio.Future[Any]
+
+    def __init__(self, executor: Executor) -> None:
+        self._executor = executor
+
+    def submit(self, *call: Any) -> Future[Any]:
+        self.running = self._executor.submit(*call)
+        return self.running
+
+    def is_running(self) -> bool:
+        return not self.running.done()
+
+    def is_abandoned(self) -> bool:
+        return self.awaited.cancelled()
+
+    def interrupt(self) -> None:
+        """Nothing can stop a thread."""
+
+
+class _Subprocess:
+    def __init__(self, transport: Any, protocol: object, *, is_in_workspace: bool) -> None:
+        self._transport, self._protocol = transport, protocol
+        self._pipes = [transport.get_pipe_transport(fd) for fd in range(3)]
+        self._is_in_workspace = is_in_workspace
+        self._killing: Future[None] | None = None
+
+    def is_running(self) -> bool:
+        """A process whose input is still open is a server, which other runs may share. Open output
+        shows that a killed shell has left a child."""
+        has_input, *has_output = [bool(one) and not one.is_closing() for one in self._pipes]
+        is_dying = self._killing is not None and not self._killing.done()
+        is_alive = self._transport.get_returncode() is None or any(has_output)
+        return is_dying or (is_alive and not has_input)
+
+    def is_abandoned(self) -> bool:
+        return False
+
+    def interrupt(self) -> None:
+        """Kill a command in the workspace, whose changes are taken back anyway. Discard the output
+        that nothing reads, or a full pipe would block the command forever."""
+        if not self.is_running():
+            return
+        if self._is_in_workspace and not self._killing and self._transport.get_returncode() is None:
+            own = self._transport.get_pid(), os.getpid()
+            kill = partial(kill_trees, lambda pid, status: (pid, status.parent) == own)
+            self._killing = LimitedExecutor(1).submit(kill)
+        for name, pipe in zip(("stdout", "stderr"), self._pipes[1:], strict=True):
+            reader: Any = getattr(self._protocol, name, None)
+            if getattr(reader, "_paused", False):
+                reader.set_exception(BrokenPipeError("the step that started the command has ended"))
+                setattr(self._protocol, name, None)
+                pipe.resume_reading()
+
+
+class _Hooks:
+    """The wrappers on one loop, which its workers share."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.workers = 0
+        self._loop, self._before = loop, dict(vars(loop))
+        self._pool = ThreadPoolExecutor(sys.maxsize, "asyncio")  # each attempt has its own limit
+        self._wrappers: dict[str, object] = {
+            "run_in_executor": partial(self._run_in_executor, loop.run_in_executor),
+            "subprocess_exec": partial(_start_subprocess, loop.subprocess_exec),
+            "subprocess_shell": partial(_start_subprocess, loop.subprocess_shell),
+        }
+        vars(loop).update(self._wrappers)
+
+    def remove(self) -> None:
+        self._pool.shutdown(wait=False)
+        for name, wrapper in self._wrappers.items():
+            if vars(self._loop).get(name) is wrapper:
+                delattr(self._loop, name)
+                if name in self._before:
+                    setattr(self._loop, name, self._before[name])
+
+    def _run_in_executor(
+        self, original: Callable[..., Any], /, executor: Any, func: Any, *args: Any
+    ) -> Any:
+        if (activity := current_activity.get()) is None or not self.workers:
+            return original(executor, func, *args)
+        if executor is None and (executor := self._chosen_by_application()) is None:
+            executor = activity.executor or LimitedExecutor(THREADS_PER_RUN, self._start_thread)
+            activity.executor = executor
+        if (work := activity.caller()) is None:
+            return original(executor, func, *args)
+        job = _Thread(executor)
+        job.awaited = original(job, func, *args)
+        activity.add(work, job)
+        finished = [job]  # emptied, so that the future does not keep a reference cycle
+        job.running.add_done_callback(lambda _: work.jobs.discard(finished.pop()))
+        return job.awaited
+
+    def _start_thread(self, work: Callable[[], None]) -> None:
+        """A background task of a handler may outlive its worker, and then use the next one's."""
+        _hooks[self._loop]._pool.submit(work)
+
+    def _chosen_by_application(self) -> object:
+        executor = getattr(self._loop, "_default_executor", None)
+        return None if getattr(executor, "_thread_name_prefix", "") == "asyncio" else executor
+
+
+async def _start_subprocess(original: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+    activity = current_activity.get()
+    if activity is None or (work := activity.caller()) is None:
+        return await original(*args, **options)
+    started = await original(*args, **options)
+    cwd = os.path.normpath(os.fsdecode(options.get("cwd") or ""))  # noqa: ASYNC240 - only text
+    is_inside = bool(activity.directory) and cwd.startswith(activity.directory)
+    activity.add(work, _Subprocess(*started, is_in_workspace=is_inside))
+    return started
+
+
+@contextlib.contextmanager
+def tracking_work() -> Iterator[None]:
+    """Attribute the running loop's threads and subprocesses to attempts, during the block."""
+    loop = asyncio.get_running_loop()
+    hooks = _hooks[loop] = _hooks.get(loop) or _Hooks(loop)
+    hooks.workers += 1
+    try:
+        yield
+    finally:
+        hooks.workers -= 1
+        if not hooks.workers:
+            _hooks.pop(loop).remove()
