@@ -28,7 +28,7 @@ class _Attempt:
     session_id: int
     ttl_ms: int
     until_ms: int
-    locks: _Locks  # its own and its parent's
+    locks: _Locks  # its own, and those that its parent had requested before its claim
     is_interrupted: bool = False
 
 
@@ -48,8 +48,12 @@ class StopChecks:
         for task in state.tasks.values():
             if (lease := task.lease) is not None:
                 link = state.task_tables.family.links.get(task.serial)
-                owners = {task.serial, link.parent if link and link.called else 0}
-                locks = {at: name for at, name in told.items() if at[0] in owners}
+                parent = link.parent if link and link.called else 0
+                locks = {
+                    at: name
+                    for at, name in told.items()
+                    if at[0] == task.serial or (at[0] == parent and at[1] < task.token)
+                }
                 attempt = _Attempt(lease.session_id, lease.ttl_ms, lease.expires_at_ms, locks)
                 self._attempts[task.serial, task.token] = attempt
         return wrong

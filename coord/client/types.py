@@ -200,6 +200,7 @@ class ClaimedTask(NamedTuple):
     is_behind: bool = False  # the worker must run the task with that release
     release_problem: str = ""  # why that release cannot continue the task, if that is known
     is_bound: bool = False  # that release has created the task, so newer code must not run it
+    under_lock: bool = False  # a caller's lock waits for this attempt if it is interrupted
 
 
 @dataclass(frozen=True, slots=True)

@@ -198,6 +198,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.ClaimedTask.submitted_unix_ms": "When the task was created. It distinguishes tasks with the same ID in different clusters.",
     "coord.v1.ClaimedTask.trace": "The trace context of the task's submission, or of its workflow's start.",
     "coord.v1.ClaimedTask.trace_seed": "Set instead of `trace`: identifies the run, so that its workers can derive the same trace ID.",
+    "coord.v1.ClaimedTask.under_lock": "A task that has called this one holds or awaits a lock. If the attempt is interrupted, its worker must renew it until its work has stopped, and then release it, as for a lock of its own.",
     "coord.v1.ClaimedTask.workflow": "Set if the task belongs to a workflow.",
     "coord.v1.ClearCacheRequest.payload": "Absent = all payloads. It needs a type, and does not match the results of workflow nodes.",
     "coord.v1.ClearCacheRequest.type": "Absent = all types.",

@@ -289,6 +289,7 @@ def claimed_task(
         task.is_behind,
         task.release_problem,
         task.is_bound,
+        task.under_lock,
     )
 
 

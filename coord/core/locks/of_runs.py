@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.core.base.bounds import MAX_TOKEN
 from coord.core.base.context import Context
 from coord.core.locks.blocks import Block, BlockId, Stage, holder_of
 from coord.core.locks.state import Lock, LockTables, Waiter, grant_of, waiter_count
@@ -35,9 +36,9 @@ def _protects_work(tables: LockTables, at: BlockId) -> bool:
     return block.stage != _WAITING and held_by_block(tables, at, block) is not None
 
 
-def holds_lock(tables: LockTables, serial: int) -> bool:
-    """Return whether a task has a lock under which work may run."""
-    return any(_protects_work(tables, at) for at in tables.blocks.of(serial))
+def holds_lock(tables: LockTables, serial: int, before: int = MAX_TOKEN) -> bool:
+    """Return whether work may run under a lock that a task has requested before this revision."""
+    return any(at[1] < before and _protects_work(tables, at) for at in tables.blocks.of(serial))
 
 
 def is_held_back(tables: LockTables, at: BlockId) -> bool:

@@ -81,7 +81,7 @@ def check(state: State) -> None:
 
 
 def _check_stopping(state: State) -> None:
-    blocks, kind = state.lock_tables.blocks, stopping.STOPPING
+    blocks, kind = state.lock_tables.blocks, stopping.STOPPING_TIMER
     rows = list(blocks.stopping.items())
     invariant(not rows or state.level >= STOPPING_LEVEL, "stopping came with level 12", rows)
     awaited = sorted((owner, serial) for serial, row in rows for owner in row.owners)

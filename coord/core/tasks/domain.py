@@ -13,7 +13,7 @@ from coord.core.domain import Chore, Domain, Holding, Retention, Steps, ValueTab
 from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
-from coord.core.tasks.attempts.stopping import STOPPING, finish
+from coord.core.tasks.attempts.stopping import STOPPING_TIMER, finish
 from coord.core.tasks.commands import claim, limits, match, priority, queues, reports, submit
 from coord.core.tasks.errors import EARLIER, SENTENCES
 from coord.core.tasks.invariants import check, check_step, mark
@@ -89,8 +89,8 @@ TASKS: Final = Domain(
     size=tables_size,
     replies=_REPLIES,
     steps=Steps(mark, check_step),
-    due={TASK_TIMER: expire_task, STOPPING: finish},
-    holdings={TASK: Holding(lose_held, by_key=False), STOPPING: Holding(finish, by_key=True)},
+    due={TASK_TIMER: expire_task, STOPPING_TIMER: finish},
+    holdings={TASK: Holding(lose_held, by_key=False), STOPPING_TIMER: Holding(finish, by_key=True)},
     chore=Chore(2, has_chores, go_on),
     retention=Retention(retention_timers, forget_due),
     value_tables=(ValueTable(_tasks, _convert),),

@@ -214,6 +214,14 @@ def test_the_lock_of_a_cancelled_parent_waits_for_its_descendants(budget):
     assert not world.holder()
 
 
+def test_a_lock_does_not_wait_for_a_child_that_started_before_it():
+    world = World()
+    child = world.start(parent=(parent := world.start()))
+    world.do(EnterLock("a", False, None, JournalCall(*parent, "a")))
+    cancel(world, child)
+    assert not get_lock(world.state, "a").stopping
+
+
 def test_a_block_that_its_parent_leaves_waits_for_the_child_without_a_deadlock():
     world = World()
     parent = world.start("a")

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from agentnode import Agent, Context
 from coord.client import CoordError, HeartbeatItem
 from coord.client.journal_types import JournalCall
 from coord.client.primitives.run_locks import enter_lock
@@ -52,6 +53,23 @@ async def test_the_tools_show_the_wait_and_the_error(shared):
         assert WAIT not in page.text
 
 
+async def test_a_claim_says_whether_its_caller_holds_a_lock(cluster):
+    agent = Agent()
+
+    @agent.task()
+    async def child(ctx: Context) -> bool:
+        return ctx._held.claim.under_lock
+
+    @agent.task()
+    async def parent(ctx: Context) -> list[bool]:
+        async with ctx.lock("a"):
+            inside = await ctx.call(child)
+        return [inside, await ctx.call(child)]
+
+    cluster.work(agent)
+    assert await (await parent.submit()).result() == [True, False]
+
+
 async def test_the_wait_outlasts_a_failover_that_is_longer_than_the_lease(cluster):
     client = cluster.client
     async with client.tasks.work(["q"], lease_ttl_ms=3_000, worker="w1") as work:
@@ -65,4 +83,5 @@ async def test_the_wait_outlasts_a_failover_that_is_longer_than_the_lease(cluste
         assert why.reasons[0] == "STOPPING"
         assert "it was interrupted (attempt timed out after 500 ms)" in why.summary
         assert f"its retry {WAIT}" in why.summary
+        work.free_slot(old)
         assert (await anext(work)).attempt == 2  # the lease expires

@@ -21,7 +21,7 @@ from coord.core.tasks.states import SCHEDULED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, requeue
 
-STOPPING: Final = 342  # the kind of the timer and of the session's resource; ident: serial
+STOPPING_TIMER: Final = 342  # ident: serial; also the kind under which the session holds it
 _MAX_CALLERS: Final = 32
 _MAX_ERROR_CHARS: Final = 1_024
 
@@ -32,16 +32,24 @@ def begin(ctx: Context, tables: TaskTables, task: Task) -> None:
     if lease is None or not blocks.rows.size or ctx.level < STOPPING_LEVEL:
         return
     until_ms, session_id = lease.expires_at_ms, lease.session_id
-    owners = tuple([one for one in _with_callers(tables, task) if holds_lock(tables.locks, one)])
+    owners = [one for one in _callers(tables, task) if holds_lock(tables.locks, one, task.token)]
+    owners += [task.serial] if holds_lock(tables.locks, task.serial) else []
     if owners and until_ms > ctx.now_ms and is_open(ctx, tables.sessions, session_id):
-        row = Stopping(owners, task.token, session_id, lease.worker, lease.ttl_ms, until_ms)
+        row = Stopping(tuple(owners), task.token, session_id, lease.worker, lease.ttl_ms, until_ms)
         blocks.stopping.insert(task.serial, row)
         index(ctx, tables, task.serial, row)
 
 
-def _with_callers(tables: TaskTables, task: Task) -> Iterator[int]:
-    """Yield the serials of a task and its callers, the last of which may have been purged."""
-    yield (serial := task.serial)
+def is_under_lock(level: int, tables: TaskTables, task: Task) -> bool:
+    """Return whether a caller's lock may come to wait for the attempt that was just claimed."""
+    blocks = tables.locks.blocks
+    may_wait = blocks.rows.size > 0 and level >= STOPPING_LEVEL
+    return may_wait and any(map(blocks.count, _callers(tables, task)))
+
+
+def _callers(tables: TaskTables, task: Task) -> Iterator[int]:
+    """Yield the serials of a task's callers, the last of which may have been purged."""
+    serial = task.serial
     for _ in range(_MAX_CALLERS):
         if (child := tables.tasks.get(serial)) is not None and child.flow is not None:
             serial = tables.flows.outermost(child)
@@ -52,13 +60,13 @@ def _with_callers(tables: TaskTables, task: Task) -> Iterator[int]:
 
 def index(ctx: Context, tables: TaskTables, serial: int, row: Stopping) -> None:
     """Enter a row into the derived data."""
-    ctx.timers.arm(STOPPING, serial, row.until_ms)
-    tables.sessions.hold(row.session_id, STOPPING, serial)
+    ctx.timers.arm(STOPPING_TIMER, serial, row.until_ms)
+    tables.sessions.hold(row.session_id, STOPPING_TIMER, serial)
     for owner in row.owners:
         tables.locks.blocks.awaited.add((owner, serial))
 
 
-def is_callers(ctx: Context, tables: TaskTables, serial: int, token: int) -> bool:
+def may_report(ctx: Context, tables: TaskTables, serial: int, token: int) -> bool:
     """Return whether a token is that of a stopping attempt of the caller."""
     row = tables.locks.blocks.stopping.get(serial)
     return (
@@ -74,7 +82,7 @@ def prolong(ctx: Context, tables: TaskTables, serial: int) -> None:
     """Wait for one more lease."""
     row = tables.locks.blocks.stopping.edit(serial)
     row.until_ms = ctx.now_ms + row.ttl_ms
-    ctx.timers.arm(STOPPING, serial, row.until_ms)
+    ctx.timers.arm(STOPPING_TIMER, serial, row.until_ms)
     _move_retry(ctx, tables, serial, row.retry_at_ms(ctx.now_ms))
     finish_if_unlocked(ctx, tables, serial)
 
@@ -90,8 +98,8 @@ def finish(ctx: Context, tables: TaskTables, serial: int, why: SessionEnd | None
     """End the wait. `coord.core.run_locks.jobs` then releases the locks that it has held back."""
     blocks = tables.locks.blocks
     row = blocks.stopping.remove(serial)
-    ctx.timers.disarm(STOPPING, serial)
-    tables.sessions.let_go(row.session_id, STOPPING, serial)
+    ctx.timers.disarm(STOPPING_TIMER, serial)
+    tables.sessions.let_go(row.session_id, STOPPING_TIMER, serial)
     for owner in row.owners:
         blocks.awaited.remove((owner, serial))
         if not blocks.awaited_by(owner):

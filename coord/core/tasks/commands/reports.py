@@ -124,7 +124,7 @@ def _heartbeat(ctx: Context, tables: TaskTables, command: HeartbeatTasks) -> Ite
 def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> ItemOutcome:
     held = held_under(ctx, tables, item.task_id, item.fencing_token)
     if isinstance(held, ItemOutcome):
-        if stopping.is_callers(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
+        if stopping.may_report(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
             stopping.note_error(tables, serial, item.stop_error)
             stopping.prolong(ctx, tables, serial)
         return held
@@ -413,7 +413,7 @@ def _release(ctx: Context, tables: TaskTables, command: ReleaseTasks) -> ItemOut
 def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOutcome:
     held = held_under(ctx, tables, item.task_id, item.fencing_token)
     if isinstance(held, ItemOutcome):
-        if stopping.is_callers(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
+        if stopping.may_report(ctx, tables, serial := serial_of(item.task_id), item.fencing_token):
             stopping.finish(ctx, tables, serial)
         return held
     task, lease = held

@@ -19,6 +19,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
 from coord.core.state import State
 from coord.core.tasks.attempts.retrying import lost_leases_allowed
+from coord.core.tasks.attempts.stopping import is_under_lock
 from coord.core.tasks.cache.sharing import SHARING_LEVEL, dependents
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
@@ -302,6 +303,8 @@ class ClaimResponse:
                 claimed.feeds_cache = bool(dependents(state.task_tables, task))
             if is_hedged(state.task_tables, task):
                 claimed.hedged = True
+            if is_under_lock(state.level, state.task_tables, task):
+                claimed.under_lock = True
             if task.queue[0] in state.task_tables.scheduling.hard_budgets:
                 claimed.has_hard_budgets = True
         if task.flow is not None:
