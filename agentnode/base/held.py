@@ -98,7 +98,9 @@ class HeldTask:
         self._lease_s = claim.lease_ttl_ms / 1000 - margin_s(claim.lease_ttl_ms / 1000)
         self.spending = Spending(claim)
         self.activity = Activity()
-        if claim.handover is not None and claim.handover.locks:
+        if claim.under_lock:
+            self.activity.outer_locks = frozenset({"a caller's lock"})
+        if claim.under_lock or (claim.handover is not None and claim.handover.locks):
             self.activity.has_locks = True
         self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()

@@ -145,7 +145,7 @@ class Locks:
 
     def report(self, *, has_locks: bool) -> None:
         """Tell the worker whether the cluster may count this attempt as the holder of a lock."""
-        self._run.held.activity.has_locks = has_locks
+        self._run.held.activity.has_locks = has_locks or self._run.held.claim.under_lock
         self._run.services.leases.reported(self._run.held)
 
     def requested(self, block: Block, request: JournalEntry, *, is_new: bool) -> None:
@@ -329,8 +329,6 @@ class Locks:
         if suspends and self._unvisited and is_settled and not run.is_behind():
             while self._unvisited:
                 self._send(Block(_UNKNOWN, number=self._unvisited.pop()))
-        if suspends:  # only work that has outlasted the stop timeout is left, which this reports
-            await run.wait_for_work(lambda one: bool(one.locks))
         return await self.released()
 
     def _holds_up_branch(self) -> bool:
@@ -340,8 +338,6 @@ class Locks:
     def delays_suspension(self) -> bool:
         """Return whether a branch in a block awaits something other than a durable call, where a
         suspension would stop it. While another block waits, the run would also look deadlocked."""
-        if self._run.held.activity.has_locked_jobs():
-            return True
         blocks, now_s = [*self._open], clock.now_s()
         is_on_its_way = bool(self._unvisited) and self._run.is_behind()
         is_busy = bool(self._ending) or any(not one.calls for one in blocks)

@@ -352,7 +352,8 @@ class Run(ABC):
             return await self._after_failure(outcome) if is_retried else outcome
         finally:
             try:
-                if self.locks or self.files or self.held.activity.commands:
+                activity = self.held.activity
+                if self.locks or self.files or activity.has_locks or activity.commands:
                     await self._leave()
             finally:
                 self._free()
@@ -385,7 +386,7 @@ class Run(ABC):
 
     def tracked(self, call: Call, files: StepFiles | None) -> AbstractContextManager[None]:
         """Enclose a try of a step, so that locks and workspaces can wait for its work."""
-        if self.locks is None and files is None:
+        if self.locks is None and files is None and not self.held.claim.under_lock:
             return _UNTRACKED
         return self.held.activity.step(str(call), bool if files is None else files.writes())
 
@@ -687,6 +688,8 @@ class Run(ABC):
             await self.output.store()
 
     async def release_locks(self, *, suspends: bool) -> bool:
+        if suspends:  # this reports work that has outlasted the stop timeout; no other is left
+            await self.wait_for_work(lambda one: bool(one.locks) and not one.is_open)
         return self.locks is not None and await self.locks.before_waiting(suspends=suspends)
 
     def is_reacting(self) -> bool:
@@ -702,6 +705,8 @@ class Run(ABC):
         return max(0, self._active_s + grace_for(pending) - clock.now_s())
 
     def has_busy_lock(self) -> bool:
+        if self.held.activity.has_locked_jobs():
+            return True
         return self.locks is not None and self.locks.delays_suspension()
 
     def has_timer_task(self) -> bool:

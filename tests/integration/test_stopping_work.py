@@ -115,8 +115,8 @@ async def deploys(tmp_path):
 
 
 async def test_a_cancelled_run_keeps_its_lock_until_its_script_has_ended(deploys):
-    awaited = [*AWAITED, "apart thread", "deploy thread waits"]
-    stopped = [*STOPPED, "plain_apart step"]
+    awaited = [*AWAITED, "apart thread", "deploy thread waits", "parent thread"]
+    stopped = [*STOPPED, "plain_apart step", "parent exec"]
     async with deploys.worker() as worker:
         for one in await deploys.start(awaited + stopped):
             await deploys.client.tasks.cancel(one)

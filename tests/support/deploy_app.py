@@ -77,6 +77,17 @@ async def deploy(ctx: Context, folder: str, way: str, event: str = "") -> None:
                 await work
 
 
+@agent.task()
+async def child(ctx: Context, folder: str, way: str) -> None:
+    await WAYS[way](ctx, SCRIPT.format(folder=folder))
+
+
+@agent.task()
+async def parent(ctx: Context, folder: str, way: str, event: str = "") -> None:
+    async with ctx.lock(folder):
+        await ctx.call(child, folder, way)
+
+
 @agent.task(process=True)
 async def apart(ctx: Context, folder: str, way: str, event: str = "") -> None:
     async with ctx.lock(folder):

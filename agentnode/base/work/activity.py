@@ -70,6 +70,7 @@ class Activity:
     executor: Executor | None = None
     directory = ""  # of its workspaces
     locks_around: Callable[[], Collection[object]] = tuple
+    outer_locks: frozenset[object] = frozenset()  # they enclose the whole attempt
     is_cancelled = False
     is_abandoned = False
     is_closed = False  # no command may start
@@ -86,7 +87,7 @@ class Activity:
     @contextlib.contextmanager
     def step(self, name: object, uses_files: Callable[[], bool]) -> Iterator[None]:
         """Enclose one try of a step."""
-        self._works.add(work := Work(name, self.locks_around(), uses_files))
+        self._works.add(work := Work(name, self._locks(), uses_files))
         work.is_open, token = True, current_work.set(work)
         try:
             yield
@@ -103,12 +104,15 @@ class Activity:
     def caller(self) -> Work | None:
         """Return the work to which a new job belongs, if anything may have to wait for it."""
         work = current_work.get()
-        if work is None and (locks := frozenset(self.locks_around())):
+        if work is None and (locks := self._locks()):
             work = self._outside_steps.setdefault(locks, Work("the handler", locks))
             work.has_failed = self.is_cancelled
         elif work is None or not (work.is_open or work.has_failed):
             return None
         return work
+
+    def _locks(self) -> frozenset[object]:
+        return self.outer_locks.union(self.locks_around())
 
     def add(self, work: Work, job: Job) -> None:
         work.jobs.add(job)
