@@ -37,6 +37,7 @@ nav:
           - guides/workers.md
           - guides/run-and-serve.md
           - guides/large-values.md
+          - guides/commands.md
           - guides/workspaces.md
           - guides/failed-runs.md
           - guides/streaming.md

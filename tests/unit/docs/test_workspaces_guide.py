@@ -1,6 +1,7 @@
 """The programs of the guide to workspaces run on the in-memory cluster, with real subprocesses."""
 
 import shutil
+import subprocess
 
 import pytest
 
@@ -45,6 +46,23 @@ async def test_the_parent_takes_the_fix_that_works(guide, cluster):
     assert await handle.result() == "True"
 
 
+@pytest.mark.slow
+async def test_the_guide_to_commands(cluster, tmp_path, monkeypatch):
+    guide, script = Page("guides/commands.md").module(), tmp_path / "deploy.sh"
+    script.write_text('#!/bin/sh\necho "$FENCING_TOKEN $1"\n')
+    script.chmod(0o755)
+    monkeypatch.chdir(tmp_path)
+    cluster.work(guide.agent)
+    assert await (await guide.count_words.submit("one; $two three")).result() == 3
+    first, second = [(await (await guide.deploy.submit(v)).result()).split() for v in ("a", "b")]
+    assert int(first[0]) < int(second[0])
+    assert [first[1], second[1]] == ["a", "b"]
+
+
+def git(folder, *arguments):
+    subprocess.run(["git", *arguments], cwd=folder, check=True)
+
+
 @pytest.mark.skipif(not shutil.which("git"), reason="install git")
 async def test_a_revert_keeps_its_lock_and_files_until_it_is_approved(
     cluster, tmp_path, monkeypatch
@@ -56,10 +74,10 @@ async def test_a_revert_keeps_its_lock_and_files_until_it_is_approved(
         "[receive]\ndenyCurrentBranch = updateInstead\n"
     )
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(config))
-    guide.git(tmp_path, "init", "origin")
+    git(tmp_path, "init", "origin")
     (origin / "bug.py").write_text("1 / 0\n")
-    guide.git(origin, "add", ".")
-    guide.git(origin, "commit", "-m", "Add a bug")
+    git(origin, "add", ".")
+    git(origin, "commit", "-m", "Add a bug")
 
     workers = cluster.work(guide.agent)
     handle = await guide.revert.submit(str(origin), "HEAD")
