@@ -115,19 +115,21 @@ def _token_of(name: str, held: lock_sets.LockSet) -> int:
 
 async def release(cli: Remote, name: str, holder: str, *, path: bool) -> None:
     """Release the holder's detached sets of locks that include this one."""
-    released = []
+    released, skipped = [], set()
     async with cli.client() as client:
         sessions = HoldingSessions(client, {}, attached=False)
-        if path:
-            found = await path_holders(client, _paths([name]), below=False)
-            ids = {one.session_id for _, one in found if one.holder == holder}
-        else:
-            ids = await _sessions_with(client, name, holder)
-        for session_id in sorted(ids):
+        for session_id in sorted(await _sessions_with(client, name, holder, path=path)):
             session = await find_session(client, session_id)
             if session is not None and CODE in session.labels:
                 await sessions.close(session_id)
                 released += [] if lacks_locks(session) else [holding_of(session).what]
+            else:
+                skipped.add(session_id)
+        if skipped and skipped & await _sessions_with(client, name, holder, path=path):
+            raise CommandError(
+                f"{holder!r} still holds {name!r}, without --detach or in a session that you cannot"
+                " read: stop that holder, or force the release with --token"
+            )
     if not released:
         raise CommandError(
             f"{holder!r} has no detached lock on {name!r}: it has expired, was released, or was "
@@ -140,7 +142,10 @@ async def release(cli: Remote, name: str, holder: str, *, path: bool) -> None:
         cli.out.line(f"{', '.join(released)} released")
 
 
-async def _sessions_with(client: Client, name: str, holder: str) -> set[int]:
+async def _sessions_with(client: Client, name: str, holder: str, *, path: bool) -> set[int]:
+    if path:
+        found = await path_holders(client, _paths([name]), below=False)
+        return {one.session_id for _, one in found if one.holder == holder}
     if (lock := await client.locks.get(name)) is None:
         return set()
     ids = {one.session_id for one in lock.holders if one.holder == holder}

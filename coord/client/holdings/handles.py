@@ -23,7 +23,7 @@ from coord.client.tasks.convert import checked, item_results
 from coord.client.tasks.loading import loaded
 from coord.client.tasks.methods import CLAIM, COMPLETE, FAIL, RELEASE
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import DefiniteError, SessionExpiredError
+from coord.client.transport.errors import DefiniteError, PermissionDeniedError, SessionExpiredError
 from coord.client.types import (
     ClaimedTask,
     HeartbeatItem,
@@ -196,7 +196,7 @@ class Handles:
         if (root := await self._root(handle)) is None:
             raise await self._lost(handle)
         try:
-            await self._client.sessions.keep_alive(root.session_id)
+            await self._sessions.renew(root.session_id)
             if handle.task_id:
                 item = HeartbeatItem(handle.task_id, handle.fencing_token)
                 checked((await self._client.tasks.heartbeat([item]))[0])
@@ -213,7 +213,7 @@ class Handles:
             child = await find_session(self._client, int(link.holder))
             with contextlib.suppress(SessionExpiredError):
                 if child is not None and not lacks_locks(child):
-                    await self._client.sessions.keep_alive(child.session_id)
+                    await self._sessions.renew(child.session_id)
                     continue
             if await self._drop(root.session_id, link):
                 lost.append(link.value.decode())
@@ -288,8 +288,13 @@ class Handles:
             if isinstance(error, NOT_HELD):
                 await self.renew(handle)  # raises LostError, unless the outcome was at fault
             raise
-        if root is not None:
-            await self._close(root.session_id)
+        try:
+            if root is not None:
+                await self._close(root.session_id)
+        except PermissionDeniedError as error:  # the caller may manage the task, but not sessions
+            if await self._links(handle.session_id):
+                what = f"task {handle.task_id} is {state}, but its paths stay locked"
+                raise PermissionDeniedError(f"{what}: {error.message}", error.reason) from None
         return Outcome(state, not is_new)
 
     async def give_back(self, handle: Handle, reason: str) -> None:

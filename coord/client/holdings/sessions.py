@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import json
 import secrets
@@ -13,7 +12,7 @@ from coord.client.client import Client
 from coord.client.holdings.paths import fitted
 from coord.client.session import OPEN_SESSION
 from coord.client.transport.channel import ClientMethod, Rep, Req
-from coord.client.transport.errors import SessionExpiredError
+from coord.client.transport.errors import PermissionDeniedError, SessionExpiredError
 from coord.client.types import SessionInfo
 from coord.common import clock
 from coord.embedded.directory import directory_of
@@ -79,10 +78,30 @@ class HoldingSessions:
         deadline = core.deadline(None, wait_ms=wait_ms)
         return await core.caller.call(method, request, deadline, wait_ms=wait_ms)
 
+    async def renew(self, session_id: int) -> None:
+        """Restart a session's lease. Raises SessionExpiredError or PermissionDeniedError."""
+        try:
+            await self.client.sessions.keep_alive(session_id)
+        except SessionExpiredError:
+            await self._check_has_ended(session_id)
+            raise
+
     async def close(self, session_id: int) -> None:
-        """Release everything in a session, unless it has already ended."""
-        with contextlib.suppress(SessionExpiredError):
+        """Release everything in a session, unless it has already ended. Raises
+        PermissionDeniedError."""
+        try:
             await self.client.sessions.close(session_id)
+        except SessionExpiredError:
+            await self._check_has_ended(session_id)
+
+    async def _check_has_ended(self, session_id: int) -> None:
+        """The cluster rejects another user's session with the same error as one that has ended."""
+        if session := await find_session(self.client, session_id):
+            raise PermissionDeniedError(
+                f"what {session.name!r} holds belongs to another user. Use that user's credentials,"
+                f" or have an administrator run `coord session close {session_id}`",
+                "PERMISSION_DENIED",
+            ) from None
 
 
 async def find_session(client: Client, session_id: int) -> SessionInfo | None:

@@ -16,7 +16,7 @@ needs_extra("mcp")
 
 import mcp
 
-from coord.client import TaskState
+from coord.client import Client, TaskState
 from coord.client.holdings.listing import list_holdings, path_holders
 from coord.integrations.mcp import create_server
 from coord.integrations.mcp.keeper import Keeper
@@ -230,3 +230,17 @@ async def test_replies_are_bounded_and_bad_input_is_explained(cluster: LocalClus
         assert "printable" in await call("claim", holder="a\nb")
         assert "pattern" in await call("lock", holder="ann", paths=["src/**"], purpose="")
         assert "no argument 'path'" in await call("lock", holder="ann", path="a", purpose="")
+
+
+@pytest.mark.parametrize("role", ["worker", "admin"])
+async def test_another_users_handle_is_refused_and_keeps_its_paths(role: str) -> None:
+    async with LocalCluster(roles=["worker"]) as cluster, session(cluster) as call:
+        handle = (await call("lock", holder="ann", paths=["a.py"], purpose="a fix"))["handle"]
+        await cluster.client.auth.put_user("bob", [role])
+        async with (
+            Client(token=(await cluster.client.auth.create_token("bob")).text) as bob,
+            mcp.Client(worker_server(Keeper(bob, 300_000, None, attached=False))) as other,
+        ):
+            assert "another user" in await call_tool(other, "holders", holder="ann", handle=handle)
+            assert "another user" in await call_tool(other, "unlock", handle=handle)
+        assert await path_holders(cluster.client, ["a.py"])
