@@ -56,6 +56,11 @@ export class Blocks {
     return this.#releasing > 0;
   }
 
+  /** Whether the handler has entered a block that is not released yet. */
+  get holdsLock(): boolean {
+    return [...this.#open].some((block) => block.state !== "waiting" && !this.isReleased(block));
+  }
+
   load({ handover }: pb.ClaimedTask, entries: Entry[]): void {
     for (const { block, fencingToken } of handover?.locks ?? []) this.#tokens.set(LOCK_SIGNAL + block, fencingToken);
     for (const entry of entries) {

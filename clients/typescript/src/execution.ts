@@ -18,17 +18,18 @@ import { type Recorded, type Role, SEPARATOR, isCommitment, likeness, noteKey } 
 import { Journal, type Writes } from "./journal.js";
 import { warnOfSessionLock } from "./lock.js";
 import type { Output } from "./output.js";
-import { type ClaimedTask, JournalState } from "./protocol.js";
+import { type ClaimedTask, JournalState, Tasks } from "./protocol.js";
 import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
 import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
 import type { Sessions } from "./session.js";
 import { noteAbandoned } from "./stalls.js";
+import { hasKilledCommand, stopsWithin } from "./stopping.js";
 import { toJson } from "./values.js";
 import { type Wait, Waits } from "./waits.js";
 
 const LATE_CALL_MS = 5_000; // how long a replay waits for a branch that awaits something else
 const FAILURE_GRACE_MS = 5_000; // how long a failed attempt waits for its other steps
-const LOCKED_GRACE_MS = 300_000; // how long the end of a task waits for steps that hold a lock
+const RECORDING_MS = 5_000; // how long an interrupted attempt waits for its last journal writes
 const LIVE = 2 ** 40; // new outcomes come after every journal position
 const { STEP, EFFECT_BEGUN, EFFECT_DONE, EFFECT_NOT_DONE } = JournalState;
 
@@ -36,14 +37,18 @@ export interface Services {
   sessions: Sessions;
   writes: Writes;
   output: Output;
+  stopTimeoutMs: number;
   log: (message: string) => void;
 }
 
-/** What the worker must tell the cluster. "gone" means that the lease has already ended. */
+/**
+ * What the worker must tell the cluster. After "lost", it confirms that the work has stopped.
+ * "gone" needs no request, because the task is suspended or its lease is left to expire.
+ */
 export type Ending =
   | { type: "complete"; result: Buffer }
   | { type: "fail"; error: unknown }
-  | { type: "release" | "park" | "gone"; reason: string };
+  | { type: "release" | "park" | "lost" | "gone"; reason: string };
 
 /** If the next attempt repeats this call because it has failed, it also repeats the call with the ID `repeats`. */
 export type Request = { id: string; role: Role; args?: string | undefined; repeats?: string } & (
@@ -86,7 +91,7 @@ export class Execution implements Owner {
   readonly #unstarted: Call[] = [];
   readonly #running = new Set<Call>();
   readonly #mustFinish = new Set<object>();
-  readonly #performingLocked = new Set<Call>();
+  readonly #performing = new Set<Call>(); // the steps and effects whose functions are running
   readonly #lateCalls = new Map<string, object>();
   #burst: object | undefined; // stands for the current callback of the event loop
   #turns = 0;
@@ -100,7 +105,6 @@ export class Execution implements Owner {
   #timer: NodeJS.Timeout | undefined;
   #controller: AbortController | undefined;
   #abortReason: string | undefined;
-  #postponed: Ending | undefined;
   #resolve!: (ending: Ending) => void;
 
   constructor(
@@ -180,22 +184,38 @@ export class Execution implements Owner {
     this.#controller?.abort(new DOMException(this.#abortReason, "AbortError"));
   }
 
-  /** The end of a task releases its locks, so the steps that still run under one are aborted and awaited first. */
-  #endAfterLockedSteps(ending: Ending): void {
-    if (!this.#performingLocked.size || this.isOver) {
-      this.end(ending);
-      return;
-    }
-    this.#isFinishing = true;
-    this.#postponed = ending;
-    this.#after(undefined);
-    this.#after(LOCKED_GRACE_MS, () => this.end(ending));
-    this.#abort("the handler has ended");
+  /**
+   * After the end, waits for the work that a lock may protect. After a lost lease that is all work,
+   * because only the cluster knows whether a caller of this task holds a lock.
+   */
+  async stopWork({ type }: Ending): Promise<void> {
+    if (type === "gone" || !(type === "lost" || this.blocks.holdsLock)) return;
+    await this.#awaitStop(() => {
+      const call = [...this.#performing].find((one) => type === "lost" || !this.#returned || one.blocks.length);
+      // A handler that awaits a durable call has stopped, because that call never settles.
+      return call?.marks.id ?? (this.#turns && !this.#returned && !this.#unsettled ? "the handler" : undefined);
+    });
+    // The next attempt must find the outcome of an effect that has just ended.
+    await stopsWithin(RECORDING_MS, () => !this.#performing.size && this.hasOpenEffect);
+  }
+
+  /** Waits while `running` names some work, and reports it if it outlasts the limit. */
+  async #awaitStop(running: () => string | undefined): Promise<void> {
+    const { stopTimeoutMs, sessions, log } = this.services;
+    let what: string | undefined;
+    if (await stopsWithin(stopTimeoutMs, () => (what = running()) !== undefined)) return;
+    const stopError =
+      `${what ?? ""} did not stop within ${stopTimeoutMs} ms, so it may overlap with a retry or with the next holder ` +
+      "of a lock. Make it stop when it is aborted, or raise the worker's stopTimeoutMs";
+    log(`task ${this.claim.taskId}: ${stopError}`);
+    await sessions
+      .write(Tasks.method.heartbeat, { items: [{ ...this.journal.lease, stopError }] })
+      .catch(() => undefined); // the log has it
   }
 
   /** Ends the execution because of an error that the handler must not catch. */
   abandon(error: unknown): void {
-    if (isLeaseLost(error)) this.end({ type: "gone", reason: `the lease was lost: ${error.message}` });
+    if (isLeaseLost(error)) this.end({ type: "lost", reason: `the lease was lost: ${error.message}` });
     else if (hasReason(error, "LIMIT_EXCEEDED", "TOO_LARGE"))
       this.end({ type: "fail", error: new PermanentError(error.message) });
     else this.end({ type: "fail", error });
@@ -469,17 +489,19 @@ export class Execution implements Owner {
     const step = { id, isStarting: true, isRunning: true, hasReadKey: false };
     let outcome: Outcome;
     if (role === "effect") this.#openEffects++;
-    if (call.blocks.length && role === "step") this.#performingLocked.add(call);
+    if (role === "step" || role === "effect") this.#performing.add(call);
     try {
       const pending = within({ owner: this, cause: id, step }, perform);
       step.isStarting = false;
       outcome = { value: checkSize(await pending, `the outcome of ${id}`) };
     } catch (error) {
       outcome = { failure: failureOf(error) };
+      step.isStarting = false;
+      if (hasKilledCommand(step) && (this.isOver || call.blocks.length))
+        await this.#awaitStop(() => (hasKilledCommand(step) ? id : undefined));
     }
     step.isRunning = false;
-    if (this.#performingLocked.delete(call) && this.#postponed && !this.#performingLocked.size)
-      this.end(this.#postponed);
+    this.#performing.delete(call);
     if (step.hasReadKey && role === "step") call.marks.paid = true;
     try {
       // The outcome of an effect is accepted even after the lease has ended.
@@ -554,13 +576,13 @@ export class Execution implements Owner {
       if (difference) this.park(difference);
       else if (!this.blocks.release("all")) {
         const result = checkSize(toJson(returned.value, "the result"), "the result");
-        this.#endAfterLockedSteps({ type: "complete", result });
+        this.end({ type: "complete", result });
       }
     } catch (error) {
       this.#isFinishing = true;
       const dropped = this.#callsToRepeat(error);
       const item = { state: STEP, key: DROPPED_KEY + String(this.claim.fencingToken), outcome: toJson(dropped, "") };
-      const fail = () => this.#endAfterLockedSteps({ type: "fail", error });
+      const fail = () => this.end({ type: "fail", error });
       if (dropped.length) this.journal.write([item], fail);
       else fail();
     }

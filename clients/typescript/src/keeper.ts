@@ -1,6 +1,9 @@
 /**
  * The thread that renews a worker's leases and session, so that a handler which blocks the event
  * loop keeps its task. It stops once the main thread has been silent for `maxBlockedMs`.
+ *
+ * It also sends heartbeats for a lost lease until the worker drops it. The cluster rejects them,
+ * but holds back the run's locks and its retry for as long as they arrive.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -27,6 +30,8 @@ export interface ToKeeper {
 export interface FromKeeper {
   term?: bigint | undefined;
   lost: [number, string][];
+  /** Whether the heartbeats for these leases have stopped. */
+  areDropped: boolean;
 }
 
 // A lease does not expire while the cluster has no leader, so the worker gives up only much later.
@@ -45,9 +50,9 @@ port.on("message", ({ sessionId, hold = [], drop = [] }: ToKeeper) => {
   for (const number of drop) leases.delete(number);
 });
 
-function report(lost: FromKeeper["lost"], term?: bigint): void {
-  for (const [number] of lost) leases.delete(number);
-  port.postMessage({ lost, term } satisfies FromKeeper);
+function report(lost: FromKeeper["lost"], term?: bigint, areDropped = false): void {
+  if (areDropped) for (const [number] of lost) leases.delete(number);
+  port.postMessage({ lost, term, areDropped } satisfies FromKeeper);
 }
 
 async function renewSession(now: number): Promise<void> {
@@ -77,10 +82,9 @@ async function keep(): Promise<never> {
   for (;;) {
     const now = performance.now();
     if (now - heardAt > maxBlockedMs + periodMs) {
-      if (leases.size)
-        report(
-          [...leases.keys()].map((number) => [number, `the event loop was blocked for more than ${maxBlockedMs} ms`]),
-        );
+      const why = `the event loop was blocked for more than ${maxBlockedMs} ms`;
+      const lost = [...leases.keys()].map((number): [number, string] => [number, why]);
+      if (lost.length) report(lost, undefined, true);
     } else {
       await Promise.allSettled([renewSession(now), renewLeases(now)]);
       const stale = [...leases].filter(([, lease]) => now - lease.renewedAt > UNCONFIRMED_LEASES * leaseMs);

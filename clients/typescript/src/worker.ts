@@ -30,6 +30,8 @@ export interface WorkerOptions {
   leaseMs?: number;
   /** How long `stop` waits for running tasks before it releases them. Default: 25,000. */
   drainMs?: number;
+  /** How long a lock waits for interrupted work. It then passes on, with an error. Default: 300,000. */
+  stopTimeoutMs?: number;
   /** How long the event loop may be blocked before the leases are left to expire. Default: 300,000. */
   maxBlockedMs?: number;
   /** Default: the host name and the process ID. */
@@ -74,6 +76,8 @@ export class Worker {
   readonly #executions = new Map<number, Execution>();
   /** Executions without a lease whose effect has yet to be recorded. */
   readonly #lingering = new Set<Execution>();
+  /** Executions that have ended, with their waits for work that still runs. */
+  readonly #stopping = new Map<Execution, Promise<void>>();
   #keeper: Thread | undefined;
   #dropped: number[] = [];
   #lastLease = 0;
@@ -84,16 +88,18 @@ export class Worker {
   constructor(client: Client, options: WorkerOptions) {
     const { tasks, slots = 100, leaseMs = 15_000, drainMs = 25_000, maxBlockedMs = 300_000 } = options;
     const {
+      stopTimeoutMs = 300_000,
       name = PROCESS_NAME,
       handleSignals = true,
       log = (message) => console.error(`coord: ${message}`),
     } = options;
-    this.#options = { tasks, slots, leaseMs, drainMs, maxBlockedMs, name, handleSignals, log };
+    this.#options = { tasks, slots, leaseMs, drainMs, stopTimeoutMs, maxBlockedMs, name, handleSignals, log };
     if (!tasks.length) throw new TypeError("a worker needs at least one task");
     for (const [option, value, least] of [
       ["slots", slots, 1],
       ["leaseMs", leaseMs, 1_000],
       ["drainMs", drainMs, 0],
+      ["stopTimeoutMs", stopTimeoutMs, 0],
       ["maxBlockedMs", maxBlockedMs, 0],
     ] as const) {
       if (!Number.isSafeInteger(value) || value < least)
@@ -134,7 +140,7 @@ export class Worker {
       sessions.write(pb.Tasks.method.release, { items }),
     );
     const writes = batcher((items: Item[]) => sessions.write(pb.Journal.method.write, { items }));
-    this.#services = { sessions, writes, output: new Output(transport), log };
+    this.#services = { sessions, writes, output: new Output(transport), stopTimeoutMs, log };
   }
 
   /** Runs tasks until `stop` is called, and returns once the worker has drained. */
@@ -185,10 +191,13 @@ export class Worker {
   async #drain(claiming: Promise<void>): Promise<void> {
     let isClaiming = true;
     void claiming.catch(() => undefined).then(() => (isClaiming = false));
-    const hasWork = () => this.#executions.size > 0 || [...this.#lingering].some((one) => one.hasOpenEffect);
+    const hasWork = () =>
+      this.#executions.size + this.#stopping.size > 0 || [...this.#lingering].some((one) => one.hasOpenEffect);
     while (hasWork() && performance.now() < (this.#drainEnd ?? 0)) await sleep(20);
     for (const execution of this.#executions.values())
       execution.end({ type: "release", reason: "its worker was stopped" });
+    // Closing the session would pass their locks on.
+    for (const execution of this.#executions.values()) await execution.ended.then(() => this.#stopping.get(execution));
     const end = performance.now() + SETTLE_MS;
     const isSettling = () => isClaiming || this.#executions.size > 0;
     while (isSettling() && performance.now() < end) await sleep(20);
@@ -199,10 +208,10 @@ export class Worker {
     for (const execution of this.#lingering) if (!execution.hasOpenEffect) this.#lingering.delete(execution);
   }
 
-  #hear({ term, lost }: FromKeeper): void {
+  #hear({ term, lost, areDropped }: FromKeeper): void {
     this.#services.output.noteTerm(term);
     for (const [number, why] of lost)
-      this.#executions.get(number)?.end({ type: "gone", reason: `the lease was lost: ${why}` });
+      this.#executions.get(number)?.end({ type: areDropped ? "gone" : "lost", reason: `the lease was lost: ${why}` });
   }
 
   async #claimTasks(): Promise<void> {
@@ -280,17 +289,26 @@ export class Worker {
     const execution = new Execution(claim, this.#services);
     this.#executions.set(number, execution);
     this.#start(execution).catch((error: unknown) => execution.abandon(error));
+    const freeSlot = () => {
+      if (this.#executions.delete(number)) this.#onSlot();
+    };
     void execution.ended
-      .then((ending) => this.#settle(execution, ending))
+      .then(async (ending) => {
+        if (ending.type === "lost" && !execution.blocks.holdsLock) freeSlot();
+        const stopped = execution.stopWork(ending);
+        this.#stopping.set(execution, stopped);
+        await stopped;
+        this.#stopping.delete(execution);
+        await this.#settle(execution, ending);
+      })
       .catch((error: unknown) =>
         this.#services.log(`could not report the end of task ${claim.taskId}: ${(error as Error).message}`),
       )
       .then(() => {
         this.#services.output.forget(claim);
-        this.#executions.delete(number);
         if (execution.hasOpenEffect) this.#lingering.add(execution);
         this.#dropped.push(number);
-        this.#onSlot();
+        freeSlot();
       });
     return number;
   }
@@ -327,6 +345,12 @@ export class Worker {
     if (ending.type === "gone") return;
     const { sessions, output, log } = this.#services;
     const { lease } = execution.journal;
+    if (ending.type === "lost") {
+      // The cluster rejects this release, but takes it to mean that the work has stopped.
+      // If it does not arrive, the cluster's wait ends with the lease.
+      await this.#release.send([{ ...lease, reason: ending.reason, rejectedBy: "" }]).catch(() => undefined);
+      return;
+    }
     await output.flush(execution.claim);
     try {
       let sent;
@@ -350,6 +374,7 @@ export class Worker {
       const error = (await sent)[0]?.error;
       if (error) throw new CoordError(error.reason, error.message);
     } catch (error) {
+      if (isLeaseLost(error)) await this.#settle(execution, { type: "lost", reason: "" });
       if (ending.type !== "complete" || isLeaseLost(error)) throw error;
       await this.#settle(execution, { type: "fail", error });
     }

@@ -1,6 +1,8 @@
 // The worker that tests/typescript/ runs as a process. Its first argument is the JSON of its options.
+import { execFile } from "node:child_process";
 import { appendFileSync, existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Client, Worker, task } from "coord-sdk";
 
 const { queue, ledger, edition = 1, ...options } = JSON.parse(process.argv[2]);
@@ -10,7 +12,35 @@ const opened = async (gate) => {
 };
 let charges = 0;
 
+const SCRIPT = `trap "" TERM; echo "$1 begins" >>"$0"
+while [ -e "$0" ] && [ ! -e "$0.$1" ]; do sleep 0.05; done; echo "$1 ends" >>"$0"`;
+
+/** Runs a shell script until the gate `who` opens. */
+async function script(ctx, who, signal) {
+  (signal ?? ctx.abortSignal).addEventListener("abort", () => note(`${who} is interrupted`));
+  await promisify(execFile)("sh", ["-c", SCRIPT, ledger, who], { signal });
+  return "deployed";
+}
+
+function timeoutSignal() {
+  const controller = new AbortController();
+  void opened("timeout").then(() => controller.abort());
+  return controller.signal;
+}
+
+const deploys = {
+  step: (ctx, who) => ctx.step("script", () => script(ctx, who)),
+  effect: (ctx, who) => ctx.once("script", () => script(ctx, who)),
+  aborted: (ctx, who) => ctx.step("script", () => script(ctx, who, ctx.abortSignal)),
+  handler: script,
+  child: (ctx, who) => ctx.call("script", task({ name: "script", queue }), who),
+  race: (ctx, who) => Promise.race([deploys.step(ctx, who), ctx.step("timeout", opened, "timeout")]),
+  timeout: (ctx, who) => ctx.step("script", () => script(ctx, who, timeoutSignal())).catch(() => "timed out"),
+};
+
 const handlers = {
+  script: deploys.step,
+  deploy: (ctx, { who, form }) => ctx.lock(queue, () => deploys[form](ctx, who)),
   echo: (_, input) => input,
   async tour(ctx, { text }) {
     const words = await ctx.step("split", (one) => one.split(" "), text);
