@@ -79,7 +79,9 @@ def check_ledger(ledger: Sequence[Entry]) -> CheckResult:
             if later is None or script.last < later.first:
                 continue
             since = min(script.first, scripts[place - 1].held_until() if place else 0)
-            if _was_frozen(script.entry["worker"], ledger[: later.first], since):
+            # Of two attempts that use one token, either may be the stale one.
+            stale = [script, later] if script.entry["token"] == later.entry["token"] else [script]
+            if any(_was_frozen(one.entry["worker"], ledger[: later.first], since) for one in stale):
                 excused += 1
             else:
                 after = ", ".join(sorted(script.hits())) or "no interruption"

@@ -10,8 +10,6 @@ import subprocess
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from pydantic import SecretStr
-
 from agentnode import Agent, Context, TaskContext, TaskLockGrant, current_context
 from chaos.testbed.agents import SCRIPT_QUEUE
 
@@ -23,7 +21,7 @@ STEP_TIMEOUT_MS: Final = 1_500
 # scripts that start after the load.
 SCRIPT: Final = r"""
 cd "$1" && exec 3>>ledger || exit
-task=$2 lock=$3 way=$4 writes=$5 token=${6:-$TOKEN}
+task=$2 lock=$3 way=$4 writes=$5 token=$6
 note() {
     printf '{"event":"%s","pid":%d,"task":"%s","lock":"%s","way":"%s","token":%s,"worker":"%s"}\n' \
         "$1" $$ "$task" "$lock" "$way" "$token" "$CHAOS_WORKER" >&3
@@ -60,7 +58,7 @@ class Order(NamedTuple):
     writes: int
 
     def command(self, task_id: str) -> list[str]:
-        """Return the command. It takes the token from a further argument, or from `TOKEN`."""
+        """Return the command without its last argument, the fencing token."""
         arguments = (self.directory, task_id, self.lock, self.way, str(self.writes))
         return ["sh", "-c", SCRIPT, "script", *arguments]
 
@@ -71,12 +69,16 @@ def note(directory: str, event: str, target: str) -> None:
         ledger.write(json.dumps({"event": event, "target": target}) + "\n")
 
 
+def token_of(grant: TaskLockGrant) -> str:
+    return str(grant.fencing_token)
+
+
 def run_blocking(command: list[str], grant: TaskLockGrant) -> None:
-    subprocess.run([*command, str(grant.fencing_token)], check=True)
+    subprocess.run([*command, token_of(grant)], check=True)
 
 
 async def run_asyncio(command: list[str], grant: TaskLockGrant) -> None:
-    process = await asyncio.create_subprocess_exec(*command, str(grant.fencing_token))
+    process = await asyncio.create_subprocess_exec(*command, token_of(grant))
     if code := await process.wait():
         raise subprocess.CalledProcessError(code, "script")
 
@@ -84,7 +86,7 @@ async def run_asyncio(command: list[str], grant: TaskLockGrant) -> None:
 async def run_exec(command: list[str], grant: TaskLockGrant) -> None:
     ctx = current_context()
     assert isinstance(ctx, Context)
-    await ctx.exec([*command, str(grant.fencing_token)], check=True)
+    await ctx.exec([*command, token_of(grant)], check=True)
 
 
 @agent.task()
@@ -95,9 +97,9 @@ async def coroutine(ctx: Context, payload: str) -> dict[str, Any]:
     async with ctx.lock(order.lock) as grant:
         try:
             if order.way == "exec":
-                # Each claim renews the token, and a secret is not part of the step's identity.
-                env = {"TOKEN": SecretStr(str(grant.fencing_token))}
-                await ctx.exec(command, env=env, timeout_ms=timeout_ms, check=True)
+                # Only a step may read the token, so all attempts of this run use the first one.
+                token = await ctx.step(token_of, grant)
+                await ctx.exec([*command, token], timeout_ms=timeout_ms, check=True)
             else:
                 async with asyncio.timeout(timeout_ms and timeout_ms / 1_000):
                     if order.way == "thread":

@@ -62,6 +62,12 @@ def test_scripts_with_one_token_overlap_only_under_one_lock(lock: str, valid: bo
     assert check_ledger(entries).valid is valid
 
 
+def test_a_resumed_worker_may_start_its_script_after_a_retry_with_the_same_token() -> None:
+    retry = ledger(COVERED + "freeze@old begin:4 healed@")
+    facts = check_ledger(retry + ledger("begin:4", pid=10, worker="old") + ledger("end:4")).facts
+    assert (facts["overlaps"], facts["overlaps_of_frozen_holders"]) == (0, 1)
+
+
 @pytest.mark.parametrize(
     ("text", "gap"),
     [
