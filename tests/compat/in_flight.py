@@ -41,7 +41,7 @@ from coord.node.node import Hardware
 from coord.recovery.stopped import open_stopped
 from coord.security.tokens import TokenKind, new_token
 from tests.support.backups import Nodes, real_nodes
-from tests.support.old_build import extract
+from tests.support.old_build import Build, extract
 from tests.support.secure_nodes import CLUSTER, Certificates
 from tests.support.waiting import eventually
 
@@ -245,7 +245,12 @@ async def store_data(client: Client) -> dict[str, Any]:
 async def record(folder: Path) -> None:
     """Write the directories n1 and backup, a SQL database, and facts.json with the work's ids."""
     # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
-    from tests.compat import in_flight_frameworks, in_flight_level9, in_flight_level10
+    from tests.compat import (
+        in_flight_frameworks,
+        in_flight_level9,
+        in_flight_level10,
+        in_flight_level11,
+    )
 
     admin = new_token(TokenKind.ACCESS)
     settings: Any = {"admin_token_hash": admin.secret_hash.hex(), "snapshot_entries": 100}
@@ -259,6 +264,7 @@ async def record(folder: Path) -> None:
                 facts |= await in_flight_level9.start(client, connect)
                 facts |= await in_flight_level10.start(client, folder)
                 await in_flight_frameworks.start(client)
+                facts |= await in_flight_level11.start(client)
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
@@ -276,12 +282,17 @@ async def record(folder: Path) -> None:
     (folder / "facts.json").write_text(json.dumps(facts | {"python": sys.version}))
 
 
+def install_in(build: Build) -> None:
+    """Copy the `in_flight*` modules to where a release can import them."""
+    (there := build.root / "tests/compat").mkdir(exist_ok=True)
+    for module in Path(__file__).parent.glob("in_flight*.py"):
+        shutil.copy(module, there)
+
+
 def main(commit: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         build, out = extract(commit, Path(temporary)), Path(temporary, "out")
-        (build.root / "tests/compat").mkdir()
-        for module in Path(__file__).parent.glob("in_flight*.py"):
-            shutil.copy(module, build.root / "tests/compat")
+        install_in(build)
         build.run("-c", f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))")
         with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
             for name in ("n1", "backup", "shop.db", "facts.json"):

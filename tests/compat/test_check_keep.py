@@ -82,7 +82,13 @@ class Site:
 @pytest.mark.gate
 @pytest.mark.parametrize(
     "commit",
-    ["1a8ec2bd", *(pytest.param(one, marks=pytest.mark.long) for one in ("7790d73a", "c3f079b5"))],
+    [
+        "1a8ec2bd",
+        *(
+            pytest.param(one, marks=pytest.mark.long)
+            for one in ("7790d73a", "c3f079b5", "f16c0d98")
+        ),
+    ],
 )
 async def test_old_and_new_workers_continue_a_kept_run(releases, commit, tmp_path):
     async with local_node() as node, Client(node.address) as client:

@@ -38,8 +38,12 @@ from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
 
-RECORDED = ("0.3.0", "0.4.0", "0.5.0")
-OLDEST_AND_NEWEST = ["0.3.0", pytest.param("0.4.0", marks=pytest.mark.long), "0.5.0"]
+RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0")
+OLDEST_AND_NEWEST = [
+    RECORDED[0],
+    *(pytest.param(one, marks=pytest.mark.long) for one in RECORDED[1:-1]),
+    RECORDED[-1],
+]
 
 
 def unpack(release: str, folder: Path) -> Facts:

@@ -35,7 +35,13 @@ async def wallet(ctx: Context, state: Wallet = Wallet()) -> None:
 @pytest.mark.gate
 @pytest.mark.parametrize(
     "commit",
-    ["1a8ec2bd", *(pytest.param(one, marks=pytest.mark.long) for one in ("7790d73a", "c3f079b5"))],
+    [
+        "1a8ec2bd",
+        *(
+            pytest.param(one, marks=pytest.mark.long)
+            for one in ("7790d73a", "c3f079b5", "f16c0d98")
+        ),
+    ],
 )
 async def test_a_renamed_field_parks_the_agent_until_a_rollback(releases, commit, tmp_path):
     (tmp_path / "before.py").write_text(APP, "utf-8")

@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import shutil
 import sys
 from collections import Counter
 from functools import partial
@@ -52,16 +51,14 @@ asyncio.run(main(Path(sys.argv[2])))
 
 
 def start_work(old: Build, addresses: str, folder: Path) -> recorded.Facts:
-    (there := old.root / "tests/compat").mkdir(exist_ok=True)
-    for module in (in_flight, app):
-        shutil.copy(module.__file__, there)
+    in_flight.install_in(old)
     old.run("-c", START_WORK, addresses, str(folder), timeout_s=300)
     admin = load_credentials(os.environ["COORD_CREDENTIALS"]).token
     return json.loads((folder / "facts.json").read_text()) | {"admin": admin, "python": sys.version}
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
-@pytest.mark.parametrize("release", ["0.5.0"])
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
 async def test_transactions_costs_and_events_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:

@@ -15,8 +15,16 @@ from coord.core.base.levels import HIGHEST_LEVEL
 
 ROOT = Path(__file__).resolve().parents[2]
 # The releases, and the highest feature level that each of them supports.
-OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7, "1a8ec2bd": 8, "7790d73a": 9, "c3f079b5": 10}
-RELEASES = dict(zip(("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"), OLD_COMMITS, strict=True))
+_RELEASED = (
+    ("0.1.0", "1568e01", 0),
+    ("0.2.0", "4f3888b9", 7),
+    ("0.3.0", "1a8ec2bd", 8),
+    ("0.4.0", "7790d73a", 9),
+    ("0.5.0", "c3f079b5", 10),
+    ("0.6.0", "f16c0d98", 11),
+)
+OLD_COMMITS = {commit: level for _, commit, level in _RELEASED}
+RELEASES = {name: commit for name, commit, _ in _RELEASED}
 SCENARIOS = "tests/scenario/core"
 
 

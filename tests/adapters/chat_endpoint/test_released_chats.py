@@ -34,7 +34,9 @@ from tests.support.rpc import local_node
         ("0.4.0", "directory", False),
         pytest.param("0.4.0", "backup", True, marks=pytest.mark.long),
         pytest.param("0.5.0", "directory", False, marks=pytest.mark.long),
-        ("0.5.0", "backup", True),
+        pytest.param("0.5.0", "backup", True, marks=pytest.mark.long),
+        pytest.param("0.6.0", "directory", False, marks=pytest.mark.long),
+        ("0.6.0", "backup", True),
     ],
 )
 async def test_only_the_approved_tool_and_the_last_model_call_run(
@@ -59,7 +61,9 @@ def regenerate(site: Site, text: str, message_id: str):
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("release", ["0.4.0", pytest.param("0.5.0", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "release", ["0.4.0", *(pytest.param(one, marks=pytest.mark.long) for one in ("0.5.0", "0.6.0"))]
+)
 async def test_released_turns_can_be_replaced_unless_they_have_acted(
     tmp_path: Path, release: str
 ) -> None:
