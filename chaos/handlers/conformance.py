@@ -46,7 +46,7 @@ async def parts(_: Any) -> list[str]:
     return [
         *("tasks", "leases", "failover", "concurrency", "blocking", "cancellation", "draining"),
         *("output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay"),
-        "locks",
+        *("locks", "stopping"),
     ]
 
 
@@ -171,3 +171,13 @@ async def locked(ctx: Context, name: str) -> str:
 
 async def _write(read: str, grant: TaskLockGrant) -> str:
     return await report("write", [read, str(grant.fencing_token)])
+
+
+@agent.task()
+async def stubborn(ctx: Context, name: str) -> str:
+    async with ctx.lock(name):
+        return await ctx.step(_report_in_thread, "stubborn")
+
+
+async def _report_in_thread(point: str) -> str:
+    return await asyncio.to_thread(lambda: asyncio.run(report(point)))

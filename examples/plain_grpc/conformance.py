@@ -31,7 +31,7 @@ def report(run: Run, point: str, value: Any = None) -> Any:
 def parts(run: Run, _: Any) -> list[str]:
     return [
         *("tasks", "leases", "failover", "blocking"),
-        *("cancellation", "draining", "steps", "effects", "locks"),
+        *("cancellation", "draining", "steps", "effects", "locks", "stopping"),
     ]
 
 
@@ -82,8 +82,13 @@ def locked(run: Run, name: str) -> Any:
     return report(run, "after", written)
 
 
+def stubborn(run: Run, name: str) -> Any:
+    with run.lock(name):
+        return run.step("stubborn", lambda: report(run, "stubborn"))
+
+
 if __name__ == "__main__":
-    handlers = parts, echo, work, refuse, block, patient, steps, effect, locked
+    handlers = parts, echo, work, refuse, block, patient, steps, effect, locked, stubborn
     serve(
         os.environ["COORD_ENDPOINTS"].split(","),
         "conformance",

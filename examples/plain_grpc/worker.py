@@ -157,8 +157,11 @@ class Run:
                 "error": text,
                 "retryable": not isinstance(error, PermanentError),
             }
-            # If the lease is lost, the cluster rejects this item, and there is nothing left to do.
-            self._session.write(TasksStub, "Fail", task_pb2.FailRequest(items=[item]))
+            failed = self._session.write(TasksStub, "Fail", task_pb2.FailRequest(items=[item]))
+            if failed.results[0].HasField("error"):
+                # The lease is lost. A release confirms that the handler has stopped.
+                confirmation = task_pb2.ReleaseRequest(items=[self._lease])
+                self._session.write(TasksStub, "Release", confirmation)
 
     def step(self, name: str, function: Callable[[], Any]) -> Any:
         """Return the recorded outcome of a step, or else run it and record its outcome."""
@@ -257,17 +260,18 @@ class Run:
 
     @contextmanager
     def _renewing(self) -> Iterator[None]:
-        """Renew the lease, and with it the session, while the block runs."""
+        """Renew the lease, and with it the session, while the block runs. Once the lease is lost,
+        the heartbeats keep the run's locks from passing on."""
         done = threading.Event()
 
         def renew() -> None:
             header = {"session_id": self._session.id}  # a repeat is harmless, so it has no sequence
             request = task_pb2.HeartbeatRequest(header=header, items=[self._lease])
-            try:
-                while not done.wait(self.task.lease_ttl_ms / 3 / 1000):
+            while not done.wait(self.task.lease_ttl_ms / 3 / 1000):
+                try:
                     only_result(self._session.cluster.call(TasksStub, "Heartbeat", request))
-            except ClusterError:
-                self.lost.set()
+                except ClusterError:
+                    self.lost.set()
 
         threading.Thread(target=renew, daemon=True).start()
         try:

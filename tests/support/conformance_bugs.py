@@ -378,4 +378,26 @@ BUGS = (
         'lost its lock, but .* reported "write"',
         {"self._missing_lock = name": "pass"},
     ),
+    Bug(
+        "a stop is not confirmed",
+        "stop-confirmation",
+        "to be free once the cancelled step has ended, but nothing happened",
+        {'failed.results[0].HasField("error")': "False"},
+        hangs=True,
+    ),
+    Bug(
+        "the heartbeats end with the lease",
+        "slow-stop",
+        'to hold the lock "slow", but it is free',
+        {"self.lost.set()": "return self.lost.set()"},
+    ),
+    Bug(
+        "a stop is confirmed while a step runs",
+        "slow-stop",
+        'to hold the lock "slow", but it is free',
+        {
+            "self.lost.set()": 'self._session.write(TasksStub, "Release", '
+            "task_pb2.ReleaseRequest(items=[self._lease]))"
+        },
+    ),
 )

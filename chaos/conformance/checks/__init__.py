@@ -10,7 +10,7 @@ from chaos.conformance.checks.base import Check
 PARTS: Final = (
     *("tasks", "leases", "failover", "concurrency", "blocking", "cancellation", "draining"),
     *("output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay"),
-    "locks",
+    *("locks", "stopping"),
 )
 # The checks with a short lease come last, because a change of the lease restarts the worker.
 CHECKS: Final = tuple(

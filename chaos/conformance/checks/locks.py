@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import AsyncIterator
 
 from chaos.conformance.checks.base import check
@@ -11,20 +12,18 @@ from chaos.conformance.trial import QUEUE, MismatchError, Trial, shown
 from coord.client import TaskState
 
 _SECTION = "locks-of-runs"
+_STOPPING = "stopping-an-attempt"
 
 
 @check("locks", _SECTION, "A run waits for a lock without a worker, and releases it after use.")
 async def lock_queue(trial: Trial) -> None:
-    async def is_free() -> bool:
-        return await trial.client.locks.get("queue") is None
-
     async with trial.client.locks.lock("queue"):
         task = await trial.submit("locked", "queue")
         await trial.state(task, TaskState.SUSPENDED, of="while its lock is taken")
     read = (await trial.report(task, "read")).answer()
     written = (await _write(trial, task, "queue", read)).answer()
     after = await trial.report(task, "after", written)
-    await trial.until("the lock to be free after its block", is_free, task)
+    await _until_free(trial, "queue", "after its block", task)
     await trial.result(task, after.answer())
 
 
@@ -57,6 +56,39 @@ async def lost_lock(trial: Trial) -> None:
         async with locks.lock("lost"):
             await trial.deliver(write)
     await trial.until("the run to park, because it has lost its lock", is_parked, task)
+
+
+@check("stopping", _STOPPING, "A worker confirms that a cancelled attempt has stopped.")
+async def stop_confirmation(trial: Trial) -> None:
+    await _cancel_during_step(trial, "confirmation", 0)
+
+
+@check("stopping", _STOPPING, "A cancelled run keeps its lock during its step.", short_lease=True)
+async def slow_stop(trial: Trial) -> None:
+    # The heartbeat that reveals the cancellation is itself good for one more lease.
+    await _cancel_during_step(trial, "slow", 1.75 * trial.short_lease_ms / 1_000)
+
+
+async def _cancel_during_step(trial: Trial, name: str, continues_s: float) -> None:
+    async def has_kept_lock() -> bool:
+        is_due = time.monotonic() > end
+        await _token(trial, task, name)
+        return is_due
+
+    task = await trial.submit("stubborn", name)
+    step = await trial.report(task, "stubborn")
+    await trial.client.tasks.cancel(task)
+    end = time.monotonic() + continues_s
+    await trial.until("the cancelled run to keep its lock", has_kept_lock)
+    await trial.deliver(step)
+    await _until_free(trial, name, "once the cancelled step has ended")
+
+
+async def _until_free(trial: Trial, name: str, when: str, task: str = "") -> None:
+    async def is_free() -> bool:
+        return await trial.client.locks.get(name) is None
+
+    await trial.until(f"the lock to be free {when}", is_free, task)
 
 
 @contextlib.asynccontextmanager

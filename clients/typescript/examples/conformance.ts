@@ -50,7 +50,7 @@ async function orElse<T>(call: Promise<T>, kind: new (...args: never[]) => Error
 
 const parts = task({ name: "parts", queue }, () => [
   ...["tasks", "leases", "failover", "concurrency", "blocking", "cancellation", "draining"],
-  ...["output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay", "locks"],
+  ...["output", "steps", "effects", "sleeps", "signals", "approvals", "children", "replay", "locks", "stopping"],
 ]);
 
 const echo = task({ name: "echo", queue }, (_ctx, value: unknown) => value);
@@ -144,10 +144,14 @@ const locked = task({ name: "locked", queue }, async (ctx, name: string) => {
   return report(ctx, "after", written);
 });
 
+const stubborn = task({ name: "stubborn", queue }, (ctx, name: string) =>
+  ctx.lock(name, () => ctx.step("stubborn", () => report(ctx, "stubborn"))),
+);
+
 const client = new Client();
 const tasks = [
   ...[parts, echo, work, refuse, block, patient, talk, steps, effect],
-  ...[nap, listen, review, parent, planned, locked],
+  ...[nap, listen, review, parent, planned, locked, stubborn],
 ];
 const leaseMs = Number(process.env.CONFORMANCE_LEASE_MS);
 await new Worker(client, { tasks, slots: 4, leaseMs }).run();

@@ -21,7 +21,7 @@ needs_stubs = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
 
 PLAIN_PARTS = {
     *("tasks", "leases", "failover", "blocking"),
-    *("cancellation", "draining", "steps", "effects", "locks"),
+    *("cancellation", "draining", "steps", "effects", "locks", "stopping"),
 }
 # The checks that wait for a lease or a deadline to expire take half of the suite's time.
 QUICK = {check.name for check in CHECKS if not check.short_lease}
