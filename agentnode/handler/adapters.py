@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+import os
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import islice
 from typing import Any, NoReturn
 
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.base.services import Observation
+from agentnode.base.work.activity import current_work
+from agentnode.base.work.commands import Command
+from agentnode.base.work.loops import tracked_call as tracked_call  # noqa: PLC0414
 from agentnode.errors import PermanentError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
@@ -109,6 +113,19 @@ def distinct_steps(ctx: BaseContext) -> Iterator[None]:
                 " arguments. After a crash, a later call may get the outcome of an earlier one:"
                 " give each call its own key",
             )
+
+
+def start_command(ctx: BaseContext, command: str | Sequence[str], **options: Any) -> Command:
+    """Start a shell line or a list of words under the guard of `ctx.exec`, without a step. As in
+    the frameworks' own backends, a timeout kills it without a grace period."""
+    words = ["/bin/sh", "-c", command] if isinstance(command, str) else command
+    return Command(ctx._held, [*map(os.fsdecode, words)], grace_s=0, **options)
+
+
+def record_commands(key_of: Callable[[object], str | None]) -> None:
+    """Make each `ctx.exec` directly in the running step an inner step, with a key for its data."""
+    if (work := current_work.get()) is not None:
+        work.command_key = key_of
 
 
 def open_workspaces() -> list[Opened]:

@@ -89,8 +89,13 @@ class Execution:
     @property
     def is_enclosed(self) -> bool:
         """True inside a step, an effect or the `setup` of a workspace."""
-        step = current_step()
-        return current_work.get() is not None or (step is not None and step.owner is self._run)
+        if (work := current_work.get()) is not None:
+            return work.command_key is None
+        return (step := current_step()) is not None and step.owner is self._run
+
+    def default_key(self, data: object) -> str | None:
+        work = current_work.get()
+        return work.command_key(data) if work and work.command_key else None
 
     def as_call(self, *, blocks: bool) -> tuple[Callable[..., Any], dict[str, Any]]:
         """Return the function of a durable call, and the keyword arguments that identify it."""

@@ -194,7 +194,7 @@ class AsyncTaskContext(BaseContext):
         if execution.is_enclosed:
             return self._run.to_await(execution.exec(), self._run.origin())
         function, data = execution.as_call(blocks=False)
-        return self.step(function, key=key, **data)
+        return self.step(function, key=execution.default_key(data) if key is None else key, **data)
 
     @returns_coroutine
     def now(self) -> Coroutine[Any, Any, datetime]:

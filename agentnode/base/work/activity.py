@@ -54,6 +54,7 @@ class Work:
         self.jobs: set[Job] = set()
         self.is_open = False  # the step's function is running
         self.has_failed = False
+        self.command_key: Callable[[object], str | None] | None = None  # makes `ctx.exec` a step
         self.give_up_at_s = math.inf
 
     def is_busy(self) -> bool:

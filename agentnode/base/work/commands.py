@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from subprocess import PIPE, Popen
+from subprocess import DEVNULL, PIPE, Popen
 from typing import Any, Final
 
 from agentnode.base.held import HeldTask
@@ -38,13 +38,17 @@ class Output:
 
     def __init__(self, limit: int) -> None:
         self._data, self._limit = bytearray(), limit
-        self.omitted = 0
+        self.total = self.omitted = 0
 
     def add(self, data: bytes) -> None:
         self._data += data
+        self.total += len(data)
         if (excess := len(self._data) - self._limit) > 0:
             del self._data[self._limit // 2 : self._limit // 2 + excess]
             self.omitted += excess
+
+    def __bytes__(self) -> bytes:
+        return bytes(self._data)
 
     def __str__(self) -> str:
         gap = b"\n[... %d bytes omitted ...]\n" % self.omitted if self.omitted else b""
@@ -54,7 +58,10 @@ class Output:
 
 class Command:
     """Starts a command for an attempt. After `wait` or `finished`, the attributes have its result.
-    Both raise OSError if it could not start, and TaskCancelledError if the attempt stopped it."""
+    Both raise OSError if it could not start, and TaskCancelledError if the attempt stopped it.
+
+    More output than `fatal_bytes` stops the command. After its exit, the output of background
+    processes is read for `linger_s`; if that is infinite, the timeout covers them too."""
 
     def __init__(
         self,
@@ -66,11 +73,15 @@ class Command:
         stdin: bytes = b"",
         timeout_s: float | None = None,
         max_bytes: int = MAX_OUTPUT_BYTES,
+        fatal_bytes: float = math.inf,
+        linger_s: float = _LAST_OUTPUT_S,
+        grace_s: float = STOP_GRACE_S,
     ) -> None:
         held.check_cancelled()
         sys.audit("subprocess.Popen", words[0], words, cwd, env)  # the guard hides its command
         self.stdout, self.stderr = Output(max_bytes), Output(max_bytes)
-        self.returncode, self.timed_out = 0, False
+        self.returncode, self.timed_out, self._overflowed = 0, False, False
+        self._fatal_bytes, self._linger_s, self._grace_s = fatal_bytes, linger_s, grace_s
         self._held, self._program, self._cwd, self._input = held, words[0], cwd, memoryview(stdin)
         self._timeout_at_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
         self._return_at_s = math.inf
@@ -97,7 +108,7 @@ class Command:
             self._result.result()
         finally:
             self.interrupt()
-        if self._was_stopped and not self.timed_out:
+        if self._was_stopped and not (self.timed_out or self._overflowed):
             raise self._held.cancellation()
 
     async def finished(self) -> None:
@@ -130,7 +141,7 @@ class Command:
 
     def interrupt(self) -> None:
         if not self._result.done():
-            self.stop(STOP_GRACE_S)
+            self.stop(self._grace_s)
 
     # ---- the thread
 
@@ -146,7 +157,8 @@ class Command:
     def _supervise(self) -> None:
         guard, groups = self._guard, own_groups()
         record = groups.add(Kind.COMMAND)  # after a crash, the keeper waits for the guard
-        pipes: dict[str, Any] = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE}
+        stdin = PIPE if self._input else DEVNULL  # ripgrep, for one, would search an empty pipe
+        pipes: dict[str, Any] = {"stdin": stdin, "stdout": PIPE, "stderr": PIPE}
         try:
             with Popen(guard.argv, cwd=self._cwd, **pipes, **guard.options) as process, guard:
                 guard.spawned()
@@ -170,8 +182,9 @@ class Command:
         with selectors.PollSelector() as selector:
             for source in (guard, *outputs):
                 selector.register(source, selectors.EVENT_READ)
-            selector.register(process.stdin, selectors.EVENT_WRITE)
-            for stream in (process.stdin, *outputs):
+            if process.stdin:
+                selector.register(process.stdin, selectors.EVENT_WRITE)
+            for stream in filter(None, (process.stdin, *outputs)):
                 os.set_blocking(stream.fileno(), False)
             while True:
                 is_guarded = guard.read()  # first, so that no output of the command is missed
@@ -201,13 +214,17 @@ class Command:
     def _advance(self, *, has_output: bool) -> float | None:
         """Act on the deadlines, and return the time until the next one."""
         now_s = time.monotonic()
-        if self._was_stopped or self._guard.returncode is not None:
+        linger_s = self._linger_s if has_output else 0
+        if not self._was_stopped and self.stdout.total + self.stderr.total > self._fatal_bytes:
+            self._overflowed = True
+            self.interrupt()
+        if self._was_stopped or (self._guard.returncode is not None and linger_s < math.inf):
             self._timeout_at_s = math.inf
         elif now_s >= self._timeout_at_s:
             self.timed_out = True
             self.interrupt()
         if self._guard.left_running and not self._was_stopped:
-            self._return_at_s = min(self._return_at_s, now_s + has_output * _LAST_OUTPUT_S)
+            self._return_at_s = min(self._return_at_s, now_s + linger_s)
         if now_s >= self._return_at_s:
             self._publish()
         due_s = min(self._timeout_at_s, self._return_at_s, now_s + _UNKILLABLE_S)

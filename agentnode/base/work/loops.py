@@ -45,6 +45,32 @@ class _Thread:
         """Nothing can stop a thread."""
 
 
+@contextlib.contextmanager
+def tracked_call(function: Callable[[], Any]) -> Iterator[Callable[[], Any]]:
+    """Yield a wrapper of a function, which the block runs in a library's own thread and awaits."""
+    if (activity := current_activity.get()) is None or (work := activity.caller()) is None:
+        yield function
+        return
+    job = _Thread(Executor())
+    job.running, job.awaited = Future(), asyncio.Future()
+
+    def call() -> Any:
+        if not job.running.set_running_or_notify_cancel():
+            return None
+        try:
+            return function()
+        finally:
+            job.running.set_result(None)
+            work.jobs.discard(job)
+
+    activity.add(work, job)
+    try:
+        yield call
+    finally:
+        job.running.cancel()  # unless it has started
+        job.awaited.cancel()
+
+
 class _Subprocess:
     def __init__(self, transport: Any, protocol: object, *, is_in_workspace: bool) -> None:
         self._transport, self._protocol = transport, protocol
