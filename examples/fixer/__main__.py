@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from examples.fixer.coder import TEST_COMMAND, agent, fix_tests, shell
+from examples.fixer.coder import agent, fix_tests
 from examples.fixer.scripted import create_repository
 from examples.playground import Playground, playground
 
@@ -28,7 +28,13 @@ async def demonstrate(place: Playground, folder: Path) -> None:
         place.fleet.start("a2")
         await handle.decide("diff", request_id=request.request_id)
         print(await handle.result())
-    print(f"the tests of the delivered copy: {shell(fixed, TEST_COMMAND)}", end="")
+    tests = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "unittest", cwd=fixed, stderr=asyncio.subprocess.PIPE
+    )
+    _, report = await tests.communicate()
+    print(
+        f"the tests of the delivered copy: exit code {tests.returncode}\n{report.decode()}", end=""
+    )
 
 
 def run_under_faults(options: list[str]) -> int:

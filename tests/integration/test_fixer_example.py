@@ -1,5 +1,8 @@
 """examples/fixer on the in-memory cluster. tests/e2e/test_workspaces.py runs it under chaos."""
 
+import asyncio
+import sys
+
 import pytest
 
 from agentnode import TaskContext
@@ -41,7 +44,10 @@ async def test_an_interrupted_edit_is_taken_back(
             await under_faults.fix(cluster.client, repository, folder)
     assert not outages
     assert "+    rest = cents % people\n" in (folder / "approved.diff").read_text()
-    assert coder.tests_pass(folder / "tree")
+    tests = await asyncio.create_subprocess_exec(
+        sys.executable, "-Bm", "unittest", cwd=folder / "tree"
+    )
+    assert await tests.wait() == 0
     assert await under_faults.check(tmp_path) == is_planted
     complaint = "run-1 differs from an undisturbed run in approved.diff, tree/bills.py"
     assert (complaint in capsys.readouterr().out) == is_planted
