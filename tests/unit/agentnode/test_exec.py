@@ -1,204 +1,249 @@
-"""`ctx.exec` runs real commands, under both sets of replay rules."""
+"""Commands as workers: JSON in, JSON out, exit codes, cancellation, bounds."""
 
-import asyncio
-import contextlib
+from __future__ import annotations
+
+import base64
+import json
 import os
-import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
-from pydantic import SecretStr
 
-from agentnode import Agent, Context, ExecResult, PermanentError, TaskContext, current_context
+from agentnode.runners.command import MAX_OUTPUT_BYTES, ExecRunner, task_as_json
+from coord.pb import workflow_pb2 as pb
+from tests.support.agentnode import FakeClient, FakeTask, running_worker
+from tests.support.loop_clock import LoopClock
+from tests.support.process_trees import DAEMON, watched
+from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
-
-DETACHED = """(setsid sh -c 'trap "" TERM; echo $$ > pid; exec sleep 120' &)
-until [ -s pid ]; do sleep 0.01; done; echo begun"""
-
-
-@pytest.fixture(params=[True, False], ids=["strict", "default"])
-def agent(request, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Agent(strict=request.param, record_inputs=True)
+WORD_COUNT = Path(__file__).parents[3] / "examples" / "any_language" / "word_count.sh"
 
 
-def ledger():
-    return Path("ledger").read_text().split()
+def python(code: str) -> ExecRunner:
+    return ExecRunner([sys.executable, "-c", code], kill_after_ms=100)
 
 
-def is_alive() -> bool:
-    return os.path.exists(f"/proc/{int(Path('pid').read_text())}/exe")
+def shell(code: str) -> ExecRunner:
+    return ExecRunner(["/bin/sh", "-c", code], kill_after_ms=100)
 
 
-async def run(cluster, agent, task):
-    cluster.work(agent)
-    return await (await task.submit()).result()
+async def run_one(runner: ExecRunner, payload: bytes = b"null", **fields: object) -> FakeTask:
+    client = FakeClient()
+    client.tasks = type(client.tasks)(max_attempts=1)
+    task = client.tasks.add(payload, **fields)
+    async with running_worker(client, runner, lease_ttl_ms=60_000):
+        await eventually(lambda: task.state in {"completed", "dead"}, 20)
+    return task
 
 
-def call(*args, **options):
-    """Run a command in a task function that is called directly."""
-    results = []
+async def test_task_goes_in_as_json_and_result_comes_out() -> None:
+    echo = "import json,sys; print(json.dumps(json.load(sys.stdin)))"
+    task = await run_one(python(echo), b'{"a": [1, 2]}', type="echo", labels={"k": "v"})
+    assert json.loads(task.results[0]) == {
+        "task_id": "t1",
+        "queue": "q",
+        "type": "echo",
+        "attempt": 1,
+        "max_attempts": 1,
+        "priority": 0,
+        "fencing_token": 1,
+        "labels": {"k": "v"},
+        "payload": {"a": [1, 2]},
+        "checkpoint": None,
+    }
 
-    @Agent().task()
-    def job(ctx: TaskContext) -> None:
-        results.append(ctx.exec(*args, **options))
 
-    job()
-    return results[0]
+async def test_a_command_gets_a_token_if_it_is_granted_roles() -> None:
+    code = "import json, os; print(json.dumps(os.environ.get('COORD_TOKEN')))"
+    command = [sys.executable, "-c", code]
+    task = await run_one(ExecRunner(command, roles=["reader"]))
+    assert json.loads(task.results[0]) == "coord.f.1"
+    task = await run_one(ExecRunner(command))
+    assert json.loads(task.results[0]) is None
+
+
+@pytest.mark.parametrize("payload", [b"\xff\x00", b"{", b"NaN", b"plain text"])
+async def test_payload_that_is_not_json_goes_in_as_base64(payload: bytes) -> None:
+    client = FakeClient()
+    client.tasks.add(payload).checkpoint = payload
+    claim = await client.tasks.next_task(15_000)
+    sent = json.loads(task_as_json(claim))
+    assert base64.b64decode(sent["payload_base64"]) == payload
+    assert base64.b64decode(sent["checkpoint_base64"]) == payload
+    assert "payload" not in sent
+
+
+async def test_empty_output_is_null_and_unread_input_is_no_problem() -> None:
+    task = await run_one(shell("exit 0"), b'"' + b"x" * 1_000_000 + b'"')
+    assert task.results == [b"null"]
 
 
 @pytest.mark.parametrize(
-    ("command", "options", "expected"),
+    ("code", "error", "retryable"),
     [
-        ("echo a; echo b >&2; exit 3", {}, (3, "a\n", "b\n")),
-        (["printf", "%s", "$HOME; *", Path("/é")], {}, (0, "$HOME; */é", "")),
-        (r"printf 'a\377\0\r\n'", {}, (0, "a\ufffd\0\r\n", "")),
-        (["pwd"], {"cwd": Path("/")}, (0, "/\n", "")),
-        (["env"], {"env": {"A": SecretStr("b")}}, (0, "A=b\n", "")),
-        ("cat", {}, (0, "", "")),
-        ("cat", {"input": "é" * 300_000}, (0, "é" * 300_000, "")),
-        ("true", {"input": bytes(10**6)}, (0, "", "")),
-        ("kill -9 0", {}, (-9, "", "")),
-        ("yes | head -1", {}, (0, "y\n", "")),
-    ],
-    ids=range(10),
-)
-def test_results(command, options, expected):
-    assert call(command, **options) == ExecResult(*expected)
-
-
-@pytest.mark.parametrize(
-    ("command", "options", "kind", "text"),
-    [
-        ([], {}, PermanentError, "command must be"),
-        (["sleep", 1], {}, PermanentError, "text or a path, not int"),
-        ("a\0", {}, PermanentError, "NUL"),
-        ("true", {"env": {"A": None}}, PermanentError, r"env\['A'\]"),
-        ("true", {"timeout_ms": float("nan")}, PermanentError, "timeout_ms"),
-        (["no-such-program"], {}, FileNotFoundError, "no-such-program"),
-        ("true", {"cwd": "/no-such-folder"}, FileNotFoundError, "no-such-folder"),
-        ("echo why >&2; false", {"check": True}, subprocess.CalledProcessError, "code 1\nwhy"),
+        ("echo one >&2; echo two >&2; exit 3", "exited with code 3\none\ntwo", True),
+        ("printf 'no end of line' >&2; exit 65", "exited with code 65\nno end of line", False),
+        ("kill -9 $$", "killed by signal 9", True),
+        ("echo not json", "output is not JSON", False),
+        ("echo NaN", "output is not JSON", False),
+        ("echo 1 2", "output is not JSON", False),
     ],
 )
-def test_errors(command, options, kind, text):
-    with pytest.raises(kind, match=text):
-        call(command, **options)
+async def test_failures(code: str, error: str, retryable: bool) -> None:
+    task = await run_one(shell(code))
+    assert task.results == []
+    assert error in task.errors[0][0]
+    assert task.errors[0][1] is retryable
 
 
-async def inner() -> ExecResult:
-    return await current_context().exec("echo inner | tee -a ledger")
+async def test_command_that_cannot_start_is_a_retryable_failure() -> None:
+    task = await run_one(ExecRunner(["/no/such/command"]))
+    assert task.errors[0][0].startswith("cannot start '/no/such/command'")
+    assert task.errors[0][1] is True
 
 
-async def test_a_replay_repeats_no_command(cluster, agent):
-    @agent.task()
-    async def job(ctx: Context) -> list[str]:
-        results = [await ctx.exec("echo step >> ledger; wc -l < ledger") for _ in range(2)]
-        results.append(await ctx.step(inner))
-        results.append(await ctx.once(ctx.exec, "echo effect | tee -a ledger", key="push"))
-        try:
-            await ctx.exec("echo failure | tee -a ledger; seq 99999 >&2; exit 2", check=True)
-        except subprocess.CalledProcessError as error:
-            results.append(error)
-        await ctx.sleep(60_000)
-        return [f"{one.returncode} {one.stdout.strip()}" for one in results]
-
-    assert await run(cluster, agent, job) == [
-        "0 1",
-        "0 2",
-        "0 inner",
-        "0 effect",
-        "2 failure",
-    ]
-    assert ledger() == ["step", "step", "inner", "effect", "failure"]
+async def test_output_above_the_bound_is_a_permanent_failure() -> None:
+    task = await run_one(python("while True: print('x' * 65536)"))
+    assert task.errors == [(f"the result is larger than {MAX_OUTPUT_BYTES} bytes", False, None)]
 
 
-async def test_a_timeout_ends_the_tree_and_is_replayed(cluster, agent):
-    @agent.task()
-    def job(ctx: TaskContext) -> list:
-        with pytest.raises(TimeoutError, match="timed out after 3000 ms\nbegun") as caught:
-            ctx.exec(f"echo ran >> ledger; {DETACHED}; sleep 120", timeout_ms=3_000)
-        alive = ctx.step(is_alive)
-        ctx.sleep(60_000)
-        return [alive, caught.value.stdout, isinstance(caught.value, subprocess.TimeoutExpired)]
-
-    assert await run(cluster, agent, job) == [False, "begun\n", True]
-    assert ledger() == ["ran"]
+async def test_output_just_within_the_bound_is_committed() -> None:
+    task = await run_one(python(f"print('\"' + 'x' * {MAX_OUTPUT_BYTES - 3} + '\"', end='')"))
+    assert [len(result) for result in task.results] == [MAX_OUTPUT_BYTES - 1]
 
 
-async def test_a_server_lives_until_the_run_leaves_the_worker(cluster, agent):
-    @agent.task()
-    async def job(ctx: Context) -> bool:
-        await ctx.exec(f"{DETACHED}; (until [ -e go ]; do sleep 0.05; done; seq 999999 && rm go) &")
-        await ctx.exec("touch go; while [ -e go ]; do sleep 0.05; done", timeout_ms=30_000)
-        return await ctx.step(is_alive)
-
-    assert await run(cluster, agent, job)
-    assert not is_alive()
-
-
-async def test_long_output_keeps_both_ends(cluster, agent):
-    @agent.task()
-    async def job(ctx: Context) -> str:
-        result = await ctx.exec("echo first; head -c 50000000 /dev/zero; echo last")
-        await ctx.sleep(60_000)
-        return result.stdout.replace("\0", "")
-
-    omitted = 50_000_011 - 2**20
-    assert await run(cluster, agent, job) == f"first\n\n[... {omitted} bytes omitted ...]\nlast\n"
+async def test_noise_on_standard_error_is_bounded(capsys: pytest.CaptureFixture[str]) -> None:
+    task = await run_one(
+        python("import sys\nfor n in range(2000): print('n', n, 'y' * 9000, file=sys.stderr)")
+    )
+    assert task.state == "completed"
+    out = capsys.readouterr()
+    assert (out.out + out.err).count("stderr ") <= 210
+    assert len(out.out + out.err) < 1_000_000
 
 
-settings = {}
+async def test_control_lines_report_progress_and_checkpoint() -> None:
+    code = (
+        "import sys\n"
+        'print(\'@agentnode {"progress": 0.5, "checkpoint": [7]}\', file=sys.stderr)\n'
+        "print('@agentnode {broken', file=sys.stderr)\n"
+        "sys.exit(1)"
+    )
+    task = await run_one(python(code))
+    assert task.checkpoint == b"[7]"
+    assert task.progress == [500]
+    assert "@agentnode" not in task.errors[0][0]
 
 
-@pytest.mark.parametrize("changed", ["API_TOKEN", "HIDDEN", "INHERITED", "PATH", "STAGE"])
-async def test_only_chosen_variables_identify_a_call(cluster, agent, monkeypatch, changed):
-    settings.update(API_TOKEN="value-0001", HIDDEN="value-0002", STAGE="value-0003")
-    monkeypatch.setenv("INHERITED", "value-0004")
-
-    @agent.task()
-    async def job(ctx: Context) -> None:
-        env = {**os.environ, **settings, "HIDDEN": SecretStr(settings["HIDDEN"])}
-        env["PATH"] = f"/opt/bin:{env['PATH']}"
-        await ctx.exec("echo step >> ledger", env=env)
-        await ctx.once(ctx.exec, "echo effect >> ledger", env=env, key="push")
-        await ctx.wait("go")
-
-    cluster.work(agent)
-    handle, tasks = await job.submit(), cluster.client.tasks
-    while (await handle.status()).name != "SUSPENDED":
-        await cluster.advance(seconds=1)
-    journal = repr(await cluster.client.journal.read(handle.task_id))
-    assert "value-" not in journal
-    if changed in settings:
-        settings[changed] += "-new"
-    else:
-        monkeypatch.setenv(changed, f"{os.environ[changed]}:/new")
-    await tasks.signal(handle.task_id, "go")
-    await cluster.advance(minutes=1)
-    if changed != "STAGE":
-        assert (await handle.status()).name == "COMPLETED"
-        assert ledger() == ["step", "effect"]
-    elif agent.registry._strict:
-        assert "'env'" in (await tasks.get(handle.task_id)).parked
-    else:
-        assert ledger() != ["step", "effect"] or (await tasks.get(handle.task_id)).parked
+async def test_lost_lease_ends_the_whole_process_group(tmp_path: Path) -> None:
+    client = FakeClient()
+    task = client.tasks.add()
+    pids = tmp_path / "pids"
+    # Neither the shell nor its child heeds SIGTERM.
+    code = (
+        "trap '' TERM; (trap '' TERM; sleep 60) & "
+        f"echo $$ $! > {pids}.new; mv {pids}.new {pids}; wait"
+    )
+    async with running_worker(client, shell(code)) as worker:
+        await eventually(pids.exists)
+        client.tasks.take_away(task)
+        LoopClock().advance(20)  # a third of the lease: the next heartbeat is due
+        await eventually(lambda: worker.running == 0)
+    await eventually(lambda: not any(alive(int(pid)) for pid in pids.read_text().split()))
+    assert (task.results, task.errors) == ([], [])
 
 
-async def test_git_works_in_a_workspace_across_a_suspension(cluster, agent, tmp_path):
-    @agent.task()
-    async def job(ctx: Context) -> str:
-        async def setup(root):
-            await ctx.exec(f"echo setup >> {tmp_path}/ledger", cwd=root, check=True)
+async def test_drain_gives_a_running_command_a_chance_to_clean_up(tmp_path: Path) -> None:
+    client = FakeClient()
+    task = client.tasks.add()
+    started = tmp_path / "started"
+    code = (
+        'trap \'echo "@agentnode {\\"checkpoint\\": 42}" >&2; exit 1\' TERM\n'
+        f"touch {started}\nwhile true; do sleep 0.01; done"
+    )
+    async with running_worker(
+        client, shell(code), lease_ttl_ms=60_000, drain_timeout_ms=10, cancel_grace_ms=5_000
+    ):
+        await eventually(started.exists)
+    assert (task.state, task.checkpoint) == ("released", b"42")
 
-        async with ctx.workspace(setup=setup) as root:
-            env = {"PATH": os.environ["PATH"], "HOME": root}
-            await ctx.exec("git init -q; echo a > a; git add a", cwd=root, env=env, check=True)
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(ctx.exec("sleep 120; rm a", cwd=root), 0.5)
-            await ctx.sleep(60_000)
-            return (await ctx.exec(["git", "-C", root, "status", "--short"], env=env)).stdout
 
-    assert await run(cluster, agent, job) == "A  a\n"
-    assert ledger() == ["setup"]
+async def test_what_a_command_leaves_behind_is_ended_with_it(tmp_path: Path) -> None:
+    pid_file = tmp_path / "pid"
+    task = await run_one(shell(f"sleep 60 & echo $! > {pid_file}; echo 1"))
+    assert task.results == [b"1"]
+    await eventually(lambda: not alive(int(pid_file.read_text())))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a subreaper")
+@pytest.mark.parametrize("is_drained", [False, True])
+async def test_a_daemon_survives_only_a_normal_exit(tmp_path: Path, is_drained: bool) -> None:
+    client, pid = FakeClient(), tmp_path / "pid"
+    task = client.tasks.add()
+    code = f"echo $({DAEMON}) > {pid}.new; mv {pid}.new {pid}; sleep {60 * is_drained}"
+    async with running_worker(
+        client, shell(code), lease_ttl_ms=60_000, drain_timeout_ms=10, cancel_grace_ms=20_000
+    ):
+        await eventually(lambda: pid.exists() if is_drained else task.state == "completed")
+    with watched(pid.read_text()) as running:
+        assert (task.state, len(running())) == (("released", 0) if is_drained else ("completed", 1))
+
+
+async def test_a_script_needs_no_interpreter_line(tmp_path: Path) -> None:
+    (script := tmp_path / "script").write_text("echo $1")
+    script.chmod(0o755)
+    assert (await run_one(ExecRunner([str(script), "7"]))).results == [b"7"]
+
+
+async def test_commands_run_side_by_side(tmp_path: Path) -> None:
+    client = FakeClient()
+    tasks = [client.tasks.add() for _ in range(2)]
+    # Each waits for the other's mark.
+    code = (
+        f"touch {tmp_path}/$$; "
+        f"until [ $(ls {tmp_path} | wc -l) -ge 2 ]; do sleep 0.01; done; echo true"
+    )
+    async with running_worker(client, shell(code), lease_ttl_ms=60_000):
+        await eventually(lambda: all(task.state == "completed" for task in tasks), 20)
+
+
+async def test_example_counts_words() -> None:
+    assert os.access(WORD_COUNT, os.X_OK)
+    task = await run_one(ExecRunner([str(WORD_COUNT)]), b'{"text": "one two  three"}')
+    assert [json.loads(result) for result in task.results] == [{"words": 3}]
+    bad = await run_one(ExecRunner([str(WORD_COUNT)]), b"[]")
+    assert bad.errors[0][1] is False
+
+
+def alive(pid: int) -> bool:
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
+
+
+async def test_a_command_knows_its_workflow() -> None:
+    task = await run_one(shell("cat"), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert json.loads(task.results[0])["workflow_id"] == "w"
+
+
+async def test_a_command_leaves_facts_and_items_to_its_workflow() -> None:
+    say = (
+        """echo '@agentnode {"facts": {"n": 2}, "items": ["a"]}' >&2;"""
+        """echo '@agentnode {"items": ["b"], "facts": {"ok": true}}' >&2; echo 5"""
+    )
+    task = await run_one(shell(say), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert task.results == [b"5"]
+    assert task.commit == pb.Commit(
+        items=[pb.MapItem(payload=b'"a"'), pb.MapItem(payload=b'"b"')],
+        facts={"n": pb.FactValue(number=2), "ok": pb.FactValue(flag=True)},
+    )
+    wrong = """echo '@agentnode {"facts": {"n": [1]}}' >&2"""
+    task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert "the fact 'n' is [1]" in task.errors[0][0]
+    wrong = """echo '@agentnode {"items": "a.txt"}' >&2"""
+    task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert "items is a single str" in task.errors[0][0]

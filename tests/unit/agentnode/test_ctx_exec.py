@@ -1,0 +1,204 @@
+"""`ctx.exec` runs real commands, under both sets of replay rules."""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from pydantic import SecretStr
+
+from agentnode import Agent, Context, ExecResult, PermanentError, TaskContext, current_context
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
+
+DETACHED = """(setsid sh -c 'trap "" TERM; echo $$ > pid; exec sleep 120' &)
+until [ -s pid ]; do sleep 0.01; done; echo begun"""
+
+
+@pytest.fixture(params=[True, False], ids=["strict", "default"])
+def agent(request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Agent(strict=request.param, record_inputs=True)
+
+
+def ledger():
+    return Path("ledger").read_text().split()
+
+
+def is_alive() -> bool:
+    return os.path.exists(f"/proc/{int(Path('pid').read_text())}/exe")
+
+
+async def run(cluster, agent, task):
+    cluster.work(agent)
+    return await (await task.submit()).result()
+
+
+def call(*args, **options):
+    """Run a command in a task function that is called directly."""
+    results = []
+
+    @Agent().task()
+    def job(ctx: TaskContext) -> None:
+        results.append(ctx.exec(*args, **options))
+
+    job()
+    return results[0]
+
+
+@pytest.mark.parametrize(
+    ("command", "options", "expected"),
+    [
+        ("echo a; echo b >&2; exit 3", {}, (3, "a\n", "b\n")),
+        (["printf", "%s", "$HOME; *", Path("/é")], {}, (0, "$HOME; */é", "")),
+        (r"printf 'a\377\0\r\n'", {}, (0, "a\ufffd\0\r\n", "")),
+        (["pwd"], {"cwd": Path("/")}, (0, "/\n", "")),
+        (["env"], {"env": {"A": SecretStr("b")}}, (0, "A=b\n", "")),
+        ("cat", {}, (0, "", "")),
+        ("cat", {"input": "é" * 300_000}, (0, "é" * 300_000, "")),
+        ("true", {"input": bytes(10**6)}, (0, "", "")),
+        ("kill -9 0", {}, (-9, "", "")),
+        ("yes | head -1", {}, (0, "y\n", "")),
+    ],
+    ids=range(10),
+)
+def test_results(command, options, expected):
+    assert call(command, **options) == ExecResult(*expected)
+
+
+@pytest.mark.parametrize(
+    ("command", "options", "kind", "text"),
+    [
+        ([], {}, PermanentError, "command must be"),
+        (["sleep", 1], {}, PermanentError, "text or a path, not int"),
+        ("a\0", {}, PermanentError, "NUL"),
+        ("true", {"env": {"A": None}}, PermanentError, r"env\['A'\]"),
+        ("true", {"timeout_ms": float("nan")}, PermanentError, "timeout_ms"),
+        (["no-such-program"], {}, FileNotFoundError, "no-such-program"),
+        ("true", {"cwd": "/no-such-folder"}, FileNotFoundError, "no-such-folder"),
+        ("echo why >&2; false", {"check": True}, subprocess.CalledProcessError, "code 1\nwhy"),
+    ],
+)
+def test_errors(command, options, kind, text):
+    with pytest.raises(kind, match=text):
+        call(command, **options)
+
+
+async def inner() -> ExecResult:
+    return await current_context().exec("echo inner | tee -a ledger")
+
+
+async def test_a_replay_repeats_no_command(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> list[str]:
+        results = [await ctx.exec("echo step >> ledger; wc -l < ledger") for _ in range(2)]
+        results.append(await ctx.step(inner))
+        results.append(await ctx.once(ctx.exec, "echo effect | tee -a ledger", key="push"))
+        try:
+            await ctx.exec("echo failure | tee -a ledger; seq 99999 >&2; exit 2", check=True)
+        except subprocess.CalledProcessError as error:
+            results.append(error)
+        await ctx.sleep(60_000)
+        return [f"{one.returncode} {one.stdout.strip()}" for one in results]
+
+    assert await run(cluster, agent, job) == [
+        "0 1",
+        "0 2",
+        "0 inner",
+        "0 effect",
+        "2 failure",
+    ]
+    assert ledger() == ["step", "step", "inner", "effect", "failure"]
+
+
+async def test_a_timeout_ends_the_tree_and_is_replayed(cluster, agent):
+    @agent.task()
+    def job(ctx: TaskContext) -> list:
+        with pytest.raises(TimeoutError, match="timed out after 3000 ms\nbegun") as caught:
+            ctx.exec(f"echo ran >> ledger; {DETACHED}; sleep 120", timeout_ms=3_000)
+        alive = ctx.step(is_alive)
+        ctx.sleep(60_000)
+        return [alive, caught.value.stdout, isinstance(caught.value, subprocess.TimeoutExpired)]
+
+    assert await run(cluster, agent, job) == [False, "begun\n", True]
+    assert ledger() == ["ran"]
+
+
+async def test_a_server_lives_until_the_run_leaves_the_worker(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> bool:
+        await ctx.exec(f"{DETACHED}; (until [ -e go ]; do sleep 0.05; done; seq 999999 && rm go) &")
+        await ctx.exec("touch go; while [ -e go ]; do sleep 0.05; done", timeout_ms=30_000)
+        return await ctx.step(is_alive)
+
+    assert await run(cluster, agent, job)
+    assert not is_alive()
+
+
+async def test_long_output_keeps_both_ends(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> str:
+        result = await ctx.exec("echo first; head -c 50000000 /dev/zero; echo last")
+        await ctx.sleep(60_000)
+        return result.stdout.replace("\0", "")
+
+    omitted = 50_000_011 - 2**20
+    assert await run(cluster, agent, job) == f"first\n\n[... {omitted} bytes omitted ...]\nlast\n"
+
+
+settings = {}
+
+
+@pytest.mark.parametrize("changed", ["API_TOKEN", "HIDDEN", "INHERITED", "PATH", "STAGE"])
+async def test_only_chosen_variables_identify_a_call(cluster, agent, monkeypatch, changed):
+    settings.update(API_TOKEN="value-0001", HIDDEN="value-0002", STAGE="value-0003")
+    monkeypatch.setenv("INHERITED", "value-0004")
+
+    @agent.task()
+    async def job(ctx: Context) -> None:
+        env = {**os.environ, **settings, "HIDDEN": SecretStr(settings["HIDDEN"])}
+        env["PATH"] = f"/opt/bin:{env['PATH']}"
+        await ctx.exec("echo step >> ledger", env=env)
+        await ctx.once(ctx.exec, "echo effect >> ledger", env=env, key="push")
+        await ctx.wait("go")
+
+    cluster.work(agent)
+    handle, tasks = await job.submit(), cluster.client.tasks
+    while (await handle.status()).name != "SUSPENDED":
+        await cluster.advance(seconds=1)
+    journal = repr(await cluster.client.journal.read(handle.task_id))
+    assert "value-" not in journal
+    if changed in settings:
+        settings[changed] += "-new"
+    else:
+        monkeypatch.setenv(changed, f"{os.environ[changed]}:/new")
+    await tasks.signal(handle.task_id, "go")
+    await cluster.advance(minutes=1)
+    if changed != "STAGE":
+        assert (await handle.status()).name == "COMPLETED"
+        assert ledger() == ["step", "effect"]
+    elif agent.registry._strict:
+        assert "'env'" in (await tasks.get(handle.task_id)).parked
+    else:
+        assert ledger() != ["step", "effect"] or (await tasks.get(handle.task_id)).parked
+
+
+async def test_git_works_in_a_workspace_across_a_suspension(cluster, agent, tmp_path):
+    @agent.task()
+    async def job(ctx: Context) -> str:
+        async def setup(root):
+            await ctx.exec(f"echo setup >> {tmp_path}/ledger", cwd=root, check=True)
+
+        async with ctx.workspace(setup=setup) as root:
+            env = {"PATH": os.environ["PATH"], "HOME": root}
+            await ctx.exec("git init -q; echo a > a; git add a", cwd=root, env=env, check=True)
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(ctx.exec("sleep 120; rm a", cwd=root), 0.5)
+            await ctx.sleep(60_000)
+            return (await ctx.exec(["git", "-C", root, "status", "--short"], env=env)).stdout
+
+    assert await run(cluster, agent, job) == "A  a\n"
+    assert ledger() == ["setup"]
