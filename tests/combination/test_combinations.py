@@ -28,6 +28,7 @@ PAIRS += [
     for case in (
         "submit+approval+lock+strict+deploy",
         "child+lock+middleware+restore",
+        "submit+lock+strict+revive",
         "child+approval+strict+workspace+deploy",
     )
 ]

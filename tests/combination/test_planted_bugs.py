@@ -206,3 +206,9 @@ async def test_a_law_catches_its_bug(law, monkeypatch):
     monkeypatch.setattr("tests.combination.trial.check_state", lambda state: None)  # laws alone
     verdict = await judge(case)
     assert law in verdict.broken, verdict.report()
+
+
+@pytest.mark.slow
+async def test_a_worker_that_confirms_its_stop_too_early_is_caught(monkeypatch):
+    monkeypatch.setattr("agentnode.base.work.activity.Activity.must_stop", lambda self: False)
+    assert "was still stopping" in (await judge("submit+lock+strict+revive")).report()

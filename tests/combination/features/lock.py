@@ -23,6 +23,7 @@ class Lock(Feature):
 
     async def prepare(self):
         self.writes = defaultdict(list)  # by tenant
+        self.working, self.overlaps = defaultdict(list), []
 
     async def accompany(self):
         if self.trial.has("restore", "revive"):
@@ -46,10 +47,24 @@ class Lock(Feature):
         async def write_counter(tenant: str, value: int, grant) -> None:
             feature().writes[tenant].append(_Write(ctx.task_id, value, grant.fencing_token))
 
+        async def slow_to_stop(tenant: str) -> None:
+            working = feature().working[tenant]
+            feature().overlaps += [(one, ctx.task_id) for one in working]
+            working.append(ctx.task_id)
+            try:
+                await asyncio.sleep(Lock.block_ms * 7 / 8_000)
+            except asyncio.CancelledError:
+                await asyncio.sleep(Lock.block_ms / 1_000)
+                raise
+            finally:
+                working.remove(ctx.task_id)
+
         async with ctx.lock(f"counter/{tenant}") as grant:
             value = await ctx.step(read_counter, tenant)
-            await ctx.sleep(self.block_ms)
-            await ctx.step(write_counter, tenant, value + 1, grant)
+            await ctx.sleep(self.block_ms // 8)
+            await ctx.step(slow_to_stop, tenant)
+            increased = await ctx.exec(["expr", str(value), "+", "1"], check=True)
+            await ctx.step(write_counter, tenant, int(increased.stdout), grant)
 
     async def took_effect(self):
         return any(len(writes) > 1 for writes in self.writes.values())

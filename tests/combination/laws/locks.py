@@ -14,5 +14,7 @@ async def a_lock_protects_its_block(trial):
                 yield f"{later.task_id} overwrote the update of {earlier.task_id} for {tenant}"
             if later.token <= earlier.token:
                 yield f"the token of {later.task_id} is not above that of {earlier.task_id}"
+    for earlier, later in feature.overlaps:
+        yield f"{later} got the lock while a step of {earlier} was still stopping"
     for lock in await trial.client.locks.list():
         yield f"{lock.holder} still holds lock {lock.name}"
