@@ -69,6 +69,14 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
             "user_id",
             "resolved_run_id",
         ),
+        "pydantic_ai._utils:run_in_executor": _uses("run_sync"),
+        "pydantic_ai.workspaces:LocalWorkspaceBackend.run": _uses("_run"),
+        "pydantic_ai.workspaces:LocalWorkspaceBackend._run": _uses(
+            *("shell", "env", "timeout", "cwd", "_env", "_check_command_form", "_start_dir"),
+            *("_program_error_result", "_wait_and_collect_output", "_raise_command_timeout"),
+        ),
+        "pydantic_ai.workspaces:_host._MAX_CAPTURE_BYTES": _exists,
+        "pydantic_ai.workspaces:_host._OUTPUT_DRAIN_GRACE": _exists,
     },
     "openai-agents": {
         "agents.tool:_DEFAULT_FAILURE_HANDLED_ATTR": _equals(

@@ -62,7 +62,8 @@ PROBED = {
     *("_handle_events", "_salt_length", "_conn"),
     *("_api_client", "_async_request", "_interactions", "_use_aiohttp", "_use_google_auth_sync"),
     *("_active_task_registry", "_adaptive", "_instructions", "_output_validators"),
-    "_system_prompts",
+    *("_system_prompts", "_check_command_form", "_start_dir", "_program_error_result"),
+    *("_wait_and_collect_output", "_raise_command_timeout"),
     *(name.rpartition(".")[2] for names in INTERNALS.values() for name in names),
 }
 STANDARD = {"_asdict", "_fields", "_field_defaults", "_getframe", "_make", "_replace", "_target"}

@@ -5,24 +5,17 @@ from __future__ import annotations
 import asyncio
 import copy
 import typing
-from collections import Counter
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
+from concurrent.futures import Future
 from functools import cache
 from typing import Any, Final, TypeVar
 
 from pydantic import ConfigDict, TypeAdapter
 
-from agentnode import AsyncTaskContext
-from agentnode.handler.adapters import (
-    enclosing_steps,
-    is_strict,
-    moved,
-    open_workspaces,
-    portable,
-    state_of,
-)
-from coord.integrations.agent_steps import async_context, digest
-from coord.integrations.langgraph.nodes import current_node
+from agentnode.handler.adapters import moved, open_workspaces
+from coord.integrations.agent_steps import async_context
+from coord.integrations.langgraph.local_shell import guarded
+from coord.integrations.langgraph.nodes import key_in_node
 
 _Backend = TypeVar("_Backend")
 
@@ -76,26 +69,23 @@ class _Operation:
             return await self._perform(args, options)
 
         step.__name__ = step.__qualname__ = self._name
-        key = None if is_strict(ctx) else self._key(ctx, [args, sorted(options.items())])
+        key = key_in_node(ctx, self._name, [args, sorted(options.items())])
         return self._results.validate_python(await ctx.step(step, *args, key=key, **options))[0]
 
     async def _perform(self, args: Any, options: Any) -> Any:
-        running = asyncio.ensure_future(self._method(*args, **options))
+        ctx, cancelled = async_context("durable_backend"), Future[None]()
+        assert ctx is not None
+        method = guarded(ctx, self._method, cancelled) if self._name == "execute" else self._method
+        running = asyncio.ensure_future(method(*args, **options))
         try:
             await asyncio.wait({running})
         except asyncio.CancelledError:  # its thread would still be using the files after the step
+            cancelled.set_result(None)
             await asyncio.gather(running, return_exceptions=True)
             raise
+        if method is not self._method:
+            ctx.check_cancelled()  # the library returns any exception as the command's output
         return self._results.dump_python((running.result(),), mode="json", warnings=False)
-
-    def _key(self, ctx: AsyncTaskContext, data: object) -> str | None:
-        """Identify a call within its node, as a strict run does without a key."""
-        if (node := current_node(ctx)) is None:
-            return None
-        call = digest(portable(ascii(data)))
-        counts: Counter[Hashable] = state_of(ctx).setdefault(__name__, Counter())
-        counts[counted := (enclosing_steps(), node, self._name, call)] += 1
-        return f"{self._name}[{call}]#{counts[counted]}@{node.name}"
 
 
 @cache

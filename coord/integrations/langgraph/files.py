@@ -13,9 +13,18 @@ from functools import partial
 from typing import Any, Final
 
 from agentnode import AsyncTaskContext, FileSnapshot, PermanentError
-from agentnode.handler.adapters import Opened, adopt, files_of, open_workspaces, state_of, warn_once
+from agentnode.handler.adapters import (
+    Opened,
+    adopt,
+    files_of,
+    open_workspaces,
+    record_commands,
+    state_of,
+    warn_once,
+)
 from coord.client import NotFoundError, TaskState
 from coord.client.files.commits import commits_in, left_by_graph
+from coord.integrations.langgraph.nodes import key_in_node
 
 # In the metadata of a checkpoint: its task, its run, and three trees of each workspace: when it was
 # loaded, before the task's first graph, and at the checkpoint.
@@ -43,6 +52,7 @@ def guard_files(ctx: AsyncTaskContext, graph: Any, run_id: str) -> Any:
     if files is None:
         return graph
     files.hand_over(_IN_A_NODE)
+    record_commands(partial(key_in_node, ctx, "exec"))
     inner, before = graph.checkpointer, _trees_before(ctx)
 
     async def aput(config: Any, checkpoint: Any, metadata: Any, versions: Any) -> Any:

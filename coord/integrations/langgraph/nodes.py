@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Hashable
+
 from langgraph._internal._constants import CONFIG_KEY_CHECKPOINTER, CONFIG_KEY_DURABILITY
 from langgraph.config import get_config
 from langgraph.runtime import get_runtime
 
 from agentnode import AsyncTaskContext
-from agentnode.handler.adapters import Node, doubt
+from agentnode.handler.adapters import Node, doubt, enclosing_steps, is_strict, portable, state_of
+from coord.integrations.agent_steps import digest
 
 
 def current_node(ctx: AsyncTaskContext) -> Node | None:
@@ -29,3 +33,13 @@ def current_node(ctx: AsyncTaskContext) -> Node | None:
             " ctx.once",
         )
     return Node(found.task_id, (found.node_first_attempt_time, found.node_attempt))
+
+
+def key_in_node(ctx: AsyncTaskContext, name: str, data: object) -> str | None:
+    """Identify a call within its node, as a strict run does without a key."""
+    if is_strict(ctx) or (node := current_node(ctx)) is None:
+        return None
+    call = digest(portable(ascii(data)))
+    counts: Counter[Hashable] = state_of(ctx).setdefault(f"{__name__}.calls", Counter())
+    counts[counted := (enclosing_steps(), node, name, call)] += 1
+    return f"{name}[{call}]#{counts[counted]}@{node.name}"

@@ -31,7 +31,7 @@ from agentnode.handler.adapters import is_strict, note_framework
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
-from coord.integrations.pydantic_ai import arguments, delegates, errors, inputs, stamps
+from coord.integrations.pydantic_ai import arguments, delegates, errors, inputs, stamps, threads
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
 from coord.integrations.tool_state import call_tool
@@ -40,6 +40,8 @@ from coord.integrations.usage import Budgets, charge_usage, check_budgets
 _EventHandler = Callable[[Any, AsyncIterable[Any]], Awaitable[None]]
 
 _run: ContextVar[Approvals | None] = ContextVar("pydantic_ai_run", default=None)
+
+threads.track_threads()
 
 
 class CoordDurability(BaseDurabilityCapability[Any]):

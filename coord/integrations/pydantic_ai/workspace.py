@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Final
 
 from pydantic_ai.capabilities import AbstractCapability
-from pydantic_ai.workspaces import LocalWorkspaceBackend, ReadOnlyWorkspace, Workspace, WorkspaceRef
+from pydantic_ai.workspaces import (
+    CommandResult,
+    LocalWorkspaceBackend,
+    ReadOnlyWorkspace,
+    Workspace,
+    WorkspaceRef,
+    _host,
+)
+from pydantic_ai.workspaces.protocol import validate_timeout
 
-from agentnode import PermanentError
-from agentnode.handler.adapters import moved, open_workspaces
+from agentnode import PermanentError, current_context
+from agentnode.handler.adapters import moved, open_workspaces, start_command
 
 _PROVIDER: Final = "coord"
+_LIMITS: Final = {
+    "fatal_bytes": _host._MAX_CAPTURE_BYTES,
+    "max_bytes": _host._MAX_CAPTURE_BYTES + 1,  # so that the library sees the excess
+    "linger_s": _host._OUTPUT_DRAIN_GRACE,
+}
 
 
 @dataclass(kw_only=True)
@@ -66,6 +81,16 @@ def _operation(method: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
+def _as_process(done: Any) -> Any:
+    """Return a finished command in the form of an anyio process."""
+
+    async def stream(output: Any) -> AsyncIterator[bytes]:
+        yield bytes(output)
+
+    pipes, code = {"stdout": stream(done.stdout), "stderr": stream(done.stderr)}, done.returncode
+    return SimpleNamespace(returncode=code, wait=partial(asyncio.sleep, 0, code), **pipes)
+
+
 class _Backend(LocalWorkspaceBackend):
     """The protocol requires that a backend without a `ref` gets it from its first operation."""
 
@@ -88,6 +113,30 @@ class _Backend(LocalWorkspaceBackend):
         if isinstance(value, list | tuple):
             return [self.current(one) for one in value]
         return moved(value, self._lease_path) if isinstance(value, str) else value
+
+    async def _run(self, command: Any, **options: Any) -> CommandResult:
+        """Run a command under the guard of `ctx.exec`, with the library's checks and results."""
+        if (ctx := current_context()) is None or ctx.is_cancelled:  # a tool may still clean up
+            return await super()._run(command, **options)
+        validate_timeout(timeout_s := options["timeout"])
+        _host._check_command_form(command, shell=options["shell"])
+        cwd, env = await self._start_dir(options["cwd"]), {**self._env, **(options["env"] or {})}
+        try:
+            done = start_command(ctx, command, cwd=cwd, env=env, timeout_s=timeout_s, **_LIMITS)
+            await done.finished()
+        except (FileNotFoundError, PermissionError) as error:
+            if (result := await self._program_error_result(command, error)) is None:
+                raise
+            return result
+        output = bytearray(), bytearray()
+        code = await self._wait_and_collect_output(_as_process(done), *output, None)
+        if done.timed_out:
+            _host._raise_command_timeout(
+                timeout_s, *output, error=TimeoutError(), denial=None, child_denial=None
+            )
+        await self.working_dir()  # raises if the command has deleted it
+        stdout, stderr = (one.decode(errors="replace") for one in output)
+        return CommandResult(exit_code=code, stdout=stdout, stderr=stderr)
 
     working_dir = _operation(LocalWorkspaceBackend.working_dir)
     run = _operation(LocalWorkspaceBackend.run)

@@ -141,6 +141,23 @@ async def test_a_tool_that_asks_keeps_its_equal_calls_and_its_bytes(fleet):
     assert await fleet.result(handle) == [r"b'\xff\x00'", {"log": "1\n1\n"}]
 
 
+async def test_each_ctx_exec_of_a_tool_runs_once_despite_an_interrupt(fleet):
+    def tools(backend):
+        async def publish() -> str:
+            """Publish the log."""
+            for _ in range(2):
+                done = await current_context().exec("printf x >> log; cat log", cwd=backend.cwd)
+            interrupt("Publish?")
+            return done.stdout
+
+        return [publish]
+
+    handle = await fleet.start(handler({"work": [[("publish", {})]] * 2}, tools_on=tools))
+    for _ in range(2):
+        await fleet.signal(handle, "resume")
+    assert await fleet.result(handle) == ["xx|xxxx", {"log": "xxxx"}]
+
+
 async def test_a_command_that_a_failing_tool_has_cancelled_is_applied_once(fleet, tmp_path):
     started = tmp_path / "started"
 

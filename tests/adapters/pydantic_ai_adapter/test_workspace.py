@@ -58,20 +58,12 @@ class TestConformance(WorkspaceBackendSuite):
 
 @pytest.fixture
 def visible_work(monkeypatch):
-    """The virtual clock waits for the threads of asyncio, but not for anyio's or for processes."""
-    run = _Backend.run
+    """The virtual clock waits for the threads of asyncio, but not for anyio's."""
 
     async def in_thread(function, *args, **options):
         return await asyncio.to_thread(function, *args)
 
-    async def run_and_hold_the_clock(*args, **options):
-        running = asyncio.ensure_future(run(*args, **options))
-        while not running.done():  # noqa: ASYNC110 - an idle loop would skip to the next timer
-            await asyncio.sleep(0)
-        return running.result()
-
     monkeypatch.setattr("pydantic_ai._utils.run_sync", in_thread)
-    monkeypatch.setattr(_Backend, "run", run_and_hold_the_clock)
 
 
 def scripted(**scripts):
