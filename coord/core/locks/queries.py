@@ -44,7 +44,7 @@ class LockInfo(NamedTuple):
     share_count: int = 0
     limit: int = 0
     permits_used: int = 0
-    stopping: frozenset[int] = frozenset()  # the tokens of grants that wait for a stopping attempt
+    stopping: tuple[int, ...] = ()  # the tokens of grants that wait for a stopping attempt
 
 
 def get_lock(
@@ -80,7 +80,7 @@ def get_lock(
             holder=lock.holder,
             fencing_token=lock.token,
             remaining_ms=_remaining_ms(state, lock, now_ms),
-            stopping=frozenset(stopping),
+            stopping=tuple(stopping),
         )
     if not count:
         return info
