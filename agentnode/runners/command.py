@@ -57,7 +57,7 @@ from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
-from coord.common.processes.following import wait_for_command, wait_for_guard
+from coord.common.processes.following import wait_for_command, wait_for_guard, wait_for_pid
 from coord.common.processes.guarded import Guarded, Policy
 from coord.security.credentials import TOKEN_VARIABLE
 
@@ -150,6 +150,8 @@ class ExecRunner:
                 dialogue = output.talk(Dialogue(context, stdin.say, processes.stop_group))
             else:
                 stdin.close()
+            own_groups().update(record, Kind.COMMAND, await wait_for_pid(guarded))
+            guarded.proceed()
             await wait_for_command(guarded)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_LAST_OUTPUT_S):

@@ -25,7 +25,7 @@ def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """Tasks of the service "gated" cannot finish while this file exists. Each first adds the id of
     its agent's process to "gate.started"."""
     path = tmp_path / "gate"
-    script = f"echo $PPID >> {path}.started; while [ -e {path} ]; do sleep 0.05; done; cat"
+    script = f"ps -o ppid= $PPID >> {path}.started; while [ -e {path} ]; do sleep 0.05; done; cat"
     monkeypatch.setitem(SERVICES, "gated", (QUEUE, ["exec"], ["--", "/bin/sh", "-c", script]))
     yield path
     path.unlink(missing_ok=True)

@@ -7,6 +7,13 @@ import asyncio
 from coord.common.processes.guarded import Guarded
 
 
+async def wait_for_pid(guarded: Guarded) -> int:
+    """Return the command's process ID, or 0 if the guard has ended without starting it."""
+    while guarded.read() and not guarded.pid:
+        await _readable(guarded.fileno())
+    return guarded.pid
+
+
 async def wait_for_command(guarded: Guarded) -> int:
     """Return the command's exit status as soon as the command itself has exited."""
     while guarded.read() and guarded.returncode is None:

@@ -90,12 +90,16 @@ class Guard:
         return woken
 
     def _start(self) -> None:
-        guard, (gate, opener) = os.getpid(), os.pipe()
+        """Fork the command. It waits for a byte on a pipe, so that it never runs unreported."""
+        guard, (gate, self._opener) = os.getpid(), os.pipe()
         self._command = os.fork()
         if not self._command:
             try:
-                os.close(opener)
-                _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+                os.close(self._opener)
+                if self._policy == TASK:
+                    os.setsid()
+                else:
+                    _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
                 if os.read(gate, 1) and os.getppid() == guard:
                     self._execute()
             except (OSError, ValueError) as error:  # ValueError: the name is empty
@@ -112,14 +116,13 @@ class Guard:
             _set_alarm(self._alarm, -self._group, signal.SIGKILL)
         own = table.status_of(guard)
         self._report("started", self._command, guard, own.started if own else 0)
-        os.write(opener, b".")
+        if self._policy != TASK:
+            os.write(self._opener, b".")
         signal.pthread_sigmask(signal.SIG_UNBLOCK, self._handlers)
 
     def _execute(self) -> None:
         """Replace the forked process with the command, undoing the guard's and Python's setup."""
-        if self._policy == TASK:
-            os.setsid()
-        elif self._policy == STEP:
+        if self._policy == STEP:
             os.setpgid(0, 0)
         for number, handler in self._handlers.items():
             signal.signal(number, handler)
@@ -150,14 +153,11 @@ class Guard:
         self._apply_policy()
         if self._kill_s < _NEVER:
             return self._stop()
-        if self._code is None:
-            return False
-        if self._policy == TASK:
-            if self._is_dismissed:
+        if self._code is not None and self._is_dismissed:
+            if self._policy == TASK:
                 self._signal_group(signal.SIGKILL)
-            elif self._owner_is_gone:  # its keeper waits for the guard in place of the group
-                return not self._signal_group(0)
-        return self._is_dismissed
+            return True
+        return self._policy == TASK and self._owner_is_gone
 
     def _apply_policy(self) -> None:
         """Set the time for SIGKILL if the tree must stop."""
@@ -196,7 +196,7 @@ class Guard:
         now_s = time.monotonic()
         if now_s >= self._kill_s:  # back off from a process that does not die
             return min(now_s - self._kill_s, 10 * _POLL_S)
-        longest_s = _MAX_SLEEP_S if self._is_subreaper and not self._owner_is_gone else _POLL_S
+        longest_s = _MAX_SLEEP_S if self._is_subreaper else _POLL_S
         return max(0, min(longest_s, self._kill_s - now_s, self._lease_term_s - now_s))
 
     def _reap(self) -> bool:
@@ -253,6 +253,8 @@ class Guard:
                     self._lease_grace_s = self._lease_kill_s - self._lease_term_s
                 case b"forward", number:
                     self._to_forward.append(int(number))
+                case [b"proceed"]:
+                    os.write(self._opener, b".")
                 case [b"dismiss"]:
                     self._is_dismissed = True
 

@@ -44,8 +44,8 @@ class Policy(StrEnum):
     """`ctx.exec`: the command has its own process group, in the guard's session. The owner's death
     kills the tree immediately."""
     TASK = guard.TASK
-    """`agentnode exec`: the command has its own session, and survives its owner. The guard then
-    stays as long as the command's process group."""
+    """`agentnode exec`: the command has its own session, and starts after `proceed`. If the owner
+    dies, the guard exits and the command keeps running."""
     LOCK = guard.LOCK
     """`coord lock acquire`: the command stays in the owner's job. The tree is stopped when the
     lease ends, when the owner dies, and when the command exits after a signal."""
@@ -131,6 +131,10 @@ class Guarded:
             case b"finished":
                 self._is_finished = True
 
+    def proceed(self) -> None:
+        """Start the command of `Policy.TASK`, once the owner has recorded its `pid`."""
+        self._order("proceed")
+
     def stop(self, grace_s: float) -> None:
         """Send the tree SIGTERM, and SIGKILL after `grace_s`; with 0, only SIGKILL. A later call
         can shorten the time. Any order is harmless before the start and after `close`."""
@@ -164,7 +168,7 @@ class Guarded:
             leaders.clear()  # the IDs have been reused
 
         def is_root(pid: int, one: Status) -> bool:
-            is_ours = one.session in leaders or one.group in leaders or is_adopted(pid, one)
+            is_ours = not leaders.isdisjoint((pid, one.group, one.session)) or is_adopted(pid, one)
             return is_ours and one.started >= self._guard_started
 
         tree, pause_s = Tree(is_root), 0.005
