@@ -72,7 +72,7 @@ async def test_the_retry_of_a_timeout_waits_for_more_than_a_lease(address, clien
     assert scripts(workers) == IN_TURN[:2] + IN_TURN
 
 
-@pytest.mark.parametrize("form", ["step", "effect"])
+@pytest.mark.parametrize("form", ["step", "effect", "child"])
 async def test_a_drain_waits_for_the_script(address, client, workers, form):
     draining = workers.start(address, leaseMs=LONG_LEASE_MS, drainMs=0)
     old, new = await contend(client, workers, form)
@@ -80,7 +80,7 @@ async def test_a_drain_waits_for_the_script(address, client, workers, form):
     await noted(workers, "old is interrupted")
     workers.start(address)
     await finish(client, workers, old, new)
-    assert scripts(workers) == (IN_TURN[:2] if form == "step" else []) + IN_TURN
+    assert scripts(workers) == ([] if form == "effect" else IN_TURN[:2]) + IN_TURN
     assert await result(client, old) == "deployed"
     assert await asyncio.to_thread(draining.wait, 60) == 0
 

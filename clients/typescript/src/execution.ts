@@ -83,6 +83,7 @@ export class Execution implements Owner {
   readonly journal: Journal;
   readonly blocks: Blocks;
   readonly waits: Waits;
+  /** Resolves once the execution is over and its work under locks has stopped. */
   readonly ended: Promise<Ending>;
   history = new History([]);
 
@@ -121,7 +122,10 @@ export class Execution implements Owner {
     this.journal = new Journal(claim, services.sessions, services.writes, host);
     this.waits = new Waits(claim, services.sessions, this.journal, host);
     this.blocks = new Blocks(services.sessions, this.journal, host.onIdle);
-    this.ended = new Promise((resolve) => (this.#resolve = resolve));
+    this.ended = new Promise<Ending>((resolve) => (this.#resolve = resolve)).then(async (ending) => {
+      await this.#stopWork(ending);
+      return ending;
+    });
   }
 
   get abortSignal(): AbortSignal {
@@ -184,19 +188,20 @@ export class Execution implements Owner {
     this.#controller?.abort(new DOMException(this.#abortReason, "AbortError"));
   }
 
-  /**
-   * After the end, waits for the work that a lock may protect. After a lost lease that is all work,
-   * because only the cluster knows whether a caller of this task holds a lock.
-   */
-  async stopWork({ type }: Ending): Promise<void> {
-    if (type === "gone" || !(type === "lost" || this.blocks.holdsLock)) return;
+  /** After the end, waits for the work that a lock of this run or of a caller may protect. */
+  async #stopWork({ type }: Ending): Promise<void> {
+    if (type === "gone" || !(this.claim.underLock || this.blocks.holdsLock)) return;
     await this.#awaitStop(() => {
-      const call = [...this.#performing].find((one) => type === "lost" || !this.#returned || one.blocks.length);
+      const call = [...this.#performing].find((one) => !this.#returned || this.#isLocked(one));
       // A handler that awaits a durable call has stopped, because that call never settles.
       return call?.marks.id ?? (this.#turns && !this.#returned && !this.#unsettled ? "the handler" : undefined);
     });
     // The next attempt must find the outcome of an effect that has just ended.
     await stopsWithin(RECORDING_MS, () => !this.#performing.size && this.hasOpenEffect);
+  }
+
+  #isLocked(call: Call): boolean {
+    return this.claim.underLock || call.blocks.length > 0;
   }
 
   /** Waits while `running` names some work, and reports it if it outlasts the limit. */
@@ -497,7 +502,7 @@ export class Execution implements Owner {
     } catch (error) {
       outcome = { failure: failureOf(error) };
       step.isStarting = false;
-      if (hasKilledCommand(step) && (this.isOver || call.blocks.length))
+      if (this.#isLocked(call) && hasKilledCommand(step))
         await this.#awaitStop(() => (hasKilledCommand(step) ? id : undefined));
     }
     step.isRunning = false;

@@ -76,8 +76,6 @@ export class Worker {
   readonly #executions = new Map<number, Execution>();
   /** Executions without a lease whose effect has yet to be recorded. */
   readonly #lingering = new Set<Execution>();
-  /** Executions that have ended, with their waits for work that still runs. */
-  readonly #stopping = new Map<Execution, Promise<void>>();
   #keeper: Thread | undefined;
   #dropped: number[] = [];
   #lastLease = 0;
@@ -191,13 +189,12 @@ export class Worker {
   async #drain(claiming: Promise<void>): Promise<void> {
     let isClaiming = true;
     void claiming.catch(() => undefined).then(() => (isClaiming = false));
-    const hasWork = () =>
-      this.#executions.size + this.#stopping.size > 0 || [...this.#lingering].some((one) => one.hasOpenEffect);
+    const hasWork = () => this.#executions.size > 0 || [...this.#lingering].some((one) => one.hasOpenEffect);
     while (hasWork() && performance.now() < (this.#drainEnd ?? 0)) await sleep(20);
     for (const execution of this.#executions.values())
       execution.end({ type: "release", reason: "its worker was stopped" });
     // Closing the session would pass their locks on.
-    for (const execution of this.#executions.values()) await execution.ended.then(() => this.#stopping.get(execution));
+    for (const execution of this.#executions.values()) await execution.ended;
     const end = performance.now() + SETTLE_MS;
     const isSettling = () => isClaiming || this.#executions.size > 0;
     while (isSettling() && performance.now() < end) await sleep(20);
@@ -289,26 +286,17 @@ export class Worker {
     const execution = new Execution(claim, this.#services);
     this.#executions.set(number, execution);
     this.#start(execution).catch((error: unknown) => execution.abandon(error));
-    const freeSlot = () => {
-      if (this.#executions.delete(number)) this.#onSlot();
-    };
     void execution.ended
-      .then(async (ending) => {
-        if (ending.type === "lost" && !execution.blocks.holdsLock) freeSlot();
-        const stopped = execution.stopWork(ending);
-        this.#stopping.set(execution, stopped);
-        await stopped;
-        this.#stopping.delete(execution);
-        await this.#settle(execution, ending);
-      })
+      .then((ending) => this.#settle(execution, ending))
       .catch((error: unknown) =>
         this.#services.log(`could not report the end of task ${claim.taskId}: ${(error as Error).message}`),
       )
       .then(() => {
         this.#services.output.forget(claim);
+        this.#executions.delete(number);
         if (execution.hasOpenEffect) this.#lingering.add(execution);
         this.#dropped.push(number);
-        freeSlot();
+        this.#onSlot();
       });
     return number;
   }
