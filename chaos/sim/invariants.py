@@ -224,7 +224,7 @@ class Invariants:
         commands = [request.command for request in batch.requests]
         wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
         wrong = wrong or self._admission.check(self.machine.state, commands)
-        if wrong := wrong or self._locks.check(self.machine, commands):
+        if wrong := wrong or self._locks.check(self.machine, batch, applied):
             raise Violation(f"after entry {index}, {wrong}")
         if index % CHECK_EVERY == 0:
             self._check_core()

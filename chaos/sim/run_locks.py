@@ -18,6 +18,8 @@ from typing import Any, Final
 
 from chaos.sim.stopping import StopChecks
 from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected
+from coord.core.batch import Applied, Batch
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
 from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, block_in, number_in
@@ -75,13 +77,17 @@ class LockChecks:
         self._lost: set[_Grant] = set()  # by blocks whose tasks may have read under them
         self._overtaken: set[_Grant] = set()
         self._left: set[_Grant] = set()  # whose blocks have ended, but that may wait for a worker
+        self._seen: set[tuple[int, int]] = set()  # sessions and sequence numbers
         self._stops = StopChecks()
 
-    def check(self, machine: Machine, commands: Sequence[Any], *, restores: bool = False) -> str:
-        """Return what is wrong after an entry with these commands, or ""."""
+    def check(
+        self, machine: Machine, batch: Batch, applied: Applied, *, restores: bool = False
+    ) -> str:
+        """Return what is wrong after an entry, or ""."""
         state = machine.state
         if not self._highest and not state.lock_tables.blocks.rows.size:
             return ""
+        commands = [*self._executed(batch, applied)]
         wrong = [*self._changes(state, commands, restores), *self._holders(state)]
         held = {one.block: one.name[1] for one in self._grants.values() if one.block}
         told = {at: name for at, name in held.items() if _was_told(state, at)}
@@ -89,6 +95,15 @@ class LockChecks:
         if not machine.has_chores and not state.ctx.restoring:
             wrong += [*self._of_ended_tasks(state), *_forgotten(state, self._left)]
         return wrong[0] if wrong else ""
+
+    def _executed(self, batch: Batch, applied: Applied) -> Iterator[Any]:
+        """Yield the commands that were neither refused nor repeats."""
+        for request, reply in zip(batch.requests, applied.replies, strict=True):
+            at = request.request_id
+            key = (at.session_id, at.sequence) if at is not None and at.sequence else None
+            if not isinstance(reply, Rejected) and key not in self._seen:
+                self._seen.update([key] if key else [])
+                yield request.command
 
     def _changes(self, state: State, commands: Sequence[Any], restores: bool) -> Iterator[str]:
         before = self._grants

@@ -94,7 +94,7 @@ class LockTrial:
             raise Violation(f"after a snapshot, entry {self._entries} has another result")
         for command, reply in zip(commands, applied.replies, strict=True):
             self.accepted[type(command).__name__] += not isinstance(reply, Rejected)
-        if wrong := self._checks.check(machine, commands, restores=restores):
+        if wrong := self._checks.check(machine, batch, applied, restores=restores):
             raise Violation(f"after entry {self._entries}, {wrong}")
         if machine.state.ctx.expiries_left < 0:
             raise Violation(f"entry {self._entries} exceeded its expiry budget")
