@@ -88,7 +88,9 @@ def test_an_early_release_is_caught_in_a_cluster(violation, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 500), marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "seeds", [[0, 1, 2, 80], pytest.param(range(3, 500), marks=pytest.mark.long)]
+)
 @pytest.mark.timeout(1_800)
 def test_locks_hold_on_one_state_machine(seeds):
     accepted = Counter()

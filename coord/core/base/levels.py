@@ -116,7 +116,8 @@ new level. The level never goes down.
               tasks own blobs as files, which forks inherit;
               locks that belong to runs;
               runs record the release of their code, and operators can retire one
-    level 12  the locks and the retry of an interrupted attempt wait until its worker has stopped it
+    level 12  the locks and the retry of an interrupted attempt wait until it has stopped;
+              a reader can be deadlocked through a writer that is not the first in the queue
 
 Levels up to 11 are released, so their rules must not change.
 

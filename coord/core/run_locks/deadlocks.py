@@ -9,12 +9,12 @@ A search that reaches its bounds finds nothing, so no waiter fails without a dea
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.context import Context
-from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, Stage, block_in
+from coord.core.locks.blocks import LOCK_SIGNAL, STOPPING_LEVEL, BlockId, Stage, block_in
 from coord.core.locks.of_runs import waiter_of
 from coord.core.locks.state import Lock, Waiter, shares_of, waiters_of
 from coord.core.run_locks.state import RunLockTables
@@ -24,6 +24,7 @@ from coord.core.tasks.states import SUSPENDED
 
 _MAX_STEPS: Final = 10_000
 _MAX_DEPTH: Final = 100
+_FIRST_WAITERS: Final = 8  # of a queue, among which a reader's writers are looked for
 _WORKFLOW_TASKS: Final = 200  # the newest ones are looked at
 _INTERNAL: Final = (LOCK_SIGNAL, TASK_SIGNAL, WORKFLOW_SIGNAL)
 _NEVER: Final = 1 << 64
@@ -57,6 +58,7 @@ class Search:
         self._tables, self._max_names = tables, ctx.limits.max_waited_signals
         self._stuck: dict[int, _Link | None] = {}  # with the reason, once the task is examined
         self._free: set[int] = set()
+        self._queue_length = _FIRST_WAITERS if ctx.level >= STOPPING_LEVEL else 1
         self.steps = 0
 
     def victim(self, serial: int) -> tuple[BlockId, list[str]] | None:
@@ -136,13 +138,16 @@ class Search:
 
     def _ahead_of(self, waiter: Waiter) -> list[int]:
         """Return the runs that a waiter depends on. A reader that could join the present readers
-        depends on the writer at the head of the queue."""
+        depends on the writers ahead of it in the queue."""
         locks = self._tables.locks
         ahead: list[Lock] | list[Waiter]
         if (lock := locks.locks.get(waiter.lock)) is not None:
             ahead = [lock]
         elif waiter.permits:
-            ahead = [one for one in islice(waiters_of(locks, waiter.lock), 1) if not one.permits]
+            queue = islice(waiters_of(locks, waiter.lock), self._queue_length)
+            ahead = [
+                one for one in takewhile(lambda one: one is not waiter, queue) if not one.permits
+            ]
         else:
             ahead = list(shares_of(locks, waiter.lock))
         blocks = [block_in(one.holder) for one in ahead if not one.session_id]
