@@ -34,14 +34,12 @@ from agentnode.worker.worker import Worker
 from agentnode.workspace.disk import remove_own
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
-from coord.common import clock
 from coord.common.tracing.export import flush
 
 EXIT_RESTART = 75  # as EX_TEMPFAIL: a supervisor starts it again
 _PARENT_CHECK_S = 1.0
 _LAST_SPANS_S = 2.0
 _SESSION_TTL_MS = 15_000
-_AUTO_THREADS = 1_000
 
 
 async def serve(
@@ -96,7 +94,6 @@ async def serve(
         worker, releases = worker_for(client, runner, config, release, keeper)
         if keeper is not None:
             worker._exit = partial(_exit_to_stop, keeper)
-            _allow_anyio_threads(_AUTO_THREADS if auto_slots else config.slots)
         on_start(worker)
         watchers = [asyncio.create_task(_stop_without_parent(worker, parent_pid))]
         if suggests_slots:
@@ -134,16 +131,7 @@ def _exit_to_stop(keeper: KeeperProcess, attempts: list[HeldTask]) -> None:
     with contextlib.suppress(OSError, ValueError):
         sys.stderr.flush()
         sys.stdout.flush()
-    age_s = clock.now_s() - min(one.arrived_s for one in attempts)
-    exit_worker(keeper.hand_over(), age_s)
-
-
-def _allow_anyio_threads(slots: int) -> None:
-    """Pydantic AI runs plain tools in anyio's threads, of which all runs would share 40."""
-    if "anyio" in sys.modules:
-        import anyio.to_thread
-
-        anyio.to_thread.current_default_thread_limiter().total_tokens += slots
+    exit_worker(keeper.hand_over(), min(one.arrived_s for one in attempts))
 
 
 async def _connect(client: Client, config: WorkerConfig) -> None:

@@ -13,37 +13,51 @@ import os
 import signal
 import sys
 import time
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from agentnode.base.process_groups import Kind, own_groups, read_groups
 from agentnode.base.work.trees import kill_trees
 from coord.common.processes.guard import set_subreaper
-from coord.common.processes.table import Status
+from coord.common.processes.table import Status, has_proc
+
+_LOADED_S: Final = time.monotonic()  # before the application was imported
 
 
-def exit_worker(link: int, work_age_s: float) -> NoReturn:
-    """`link` is the socket to the keeper, or -1. The oldest attempt began `work_age_s` ago."""
-    since = math.floor(time.time() - work_age_s)  # in the unit of `Status.started`
-    if set_subreaper(True):  # a shell may die of its closed pipes before it is found
-        since_s = time.clock_gettime(time.CLOCK_BOOTTIME) - work_age_s
-        since = math.floor(since_s * os.sysconf("SC_CLK_TCK"))
+def exit_worker(link: int, work_began_s: float) -> NoReturn:
+    """`link` is the socket to the keeper, or -1. The oldest attempt began at `work_began_s`."""
+    set_subreaper(True)  # a shell may die of its closed pipes before it is found
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
     with contextlib.suppress(OSError):
         os.set_inheritable(link, True)
-    plan = json.dumps([link, since, [*read_groups(own_groups().fd).items()]])
+    plan = json.dumps(
+        [
+            link,
+            *map(_start_time, (_LOADED_S, work_began_s)),
+            [*read_groups(own_groups().fd).items()],
+        ]
+    )
     os.execv(sys.executable, [sys.executable, "-P", "-m", "agentnode.worker.exiting", plan])
 
 
+def _start_time(monotonic_s: float) -> int:
+    """Convert a time to the unit of `Status.started`."""
+    age_s = time.monotonic() - monotonic_s
+    if not has_proc():
+        return math.floor(time.time() - age_s)
+    return math.floor((time.clock_gettime(time.CLOCK_BOOTTIME) - age_s) * os.sysconf("SC_CLK_TCK"))
+
+
 def main() -> None:
-    link, since, groups = json.loads(sys.argv[1])
+    link, loaded, began, groups = json.loads(sys.argv[1])
     keepers = {pid for pid, kind in groups if kind == Kind.KEEPER}
     own = {os.getpgrp(), os.getsid(0), *(pid for pid, _ in groups)} - {0}
 
     def is_work(pid: int, one: Status) -> bool:
-        """A child with its own session that is older than the attempts is a daemon."""
-        is_attached = one.session in own or one.group in own or one.started >= since
-        return one.parent == os.getpid() and pid not in keepers and is_attached
+        """A child that is older than the application stems from a start script, as a proxy may. One
+        that is older than the attempts and has its own session is a daemon."""
+        since = loaded if one.session in own or one.group in own else began
+        return one.parent == os.getpid() and pid not in keepers and one.started >= since
 
     kill_trees(is_work)
     with contextlib.suppress(OSError):  # without a keeper, the leases expire

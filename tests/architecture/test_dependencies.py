@@ -34,7 +34,7 @@ OPTIONAL = {
         "coord.integrations.openai_agents",
         "coord.integrations.chat.frameworks.openai_agents",
     },
-    "anyio": {"coord.testing.virtual_time"},
+    "anyio": {"coord.integrations.pydantic_ai.threads", "coord.testing.virtual_time"},
     "authlib": {"coord.web.oidc"},
     "boto3": {"coord.storage.backup.s3"},
     "botocore": {"coord.storage.backup.s3"},

@@ -57,6 +57,9 @@ class Work:
         self.command_key: Callable[[object], str | None] | None = None  # makes `ctx.exec` a step
         self.give_up_at_s = math.inf
 
+    def has_jobs(self) -> bool:
+        return any(one.is_running() for one in [*self.jobs])
+
     def is_busy(self) -> bool:
         """What a successful step has left in the background is meant to stay."""
         return self.is_open or any(
@@ -97,7 +100,7 @@ class Activity:
             raise
         finally:
             work.is_open = False
-            if not work.jobs:
+            if not work.has_jobs():
                 self._works.discard(work)
             with contextlib.suppress(ValueError):  # an abandoned coroutine ends in another context
                 current_work.reset(token)
@@ -116,6 +119,8 @@ class Activity:
         return self.outer_locks.union(self.locks_around())
 
     def add(self, work: Work, job: Job) -> None:
+        if work.give_up_at_s < math.inf and not work.is_busy():
+            work.give_up_at_s = math.inf  # the earlier wait has ended
         work.jobs.add(job)
         self._works.add(work)
 
@@ -136,7 +141,7 @@ class Activity:
 
     def has_locked_jobs(self) -> bool:
         """Return whether a lock needs the lease, so that the run may not suspend."""
-        busy = self.busy(lambda one: bool(one.locks) and any(j.is_running() for j in [*one.jobs]))
+        busy = self.busy(lambda one: bool(one.locks) and one.has_jobs())
         return any(clock.now_s() < one.give_up_at_s for one in busy)
 
     def must_stop(self) -> bool:
@@ -147,7 +152,7 @@ class Activity:
         """Return the work for which the caller must wait. That starts the work's time limit."""
         found = []
         for work in [*self._works]:
-            if not (work.is_open or any(one.is_running() for one in [*work.jobs])):
+            if not (work.is_open or work.has_jobs()):
                 self._works.discard(work)
             elif work.is_busy() and matters(work):
                 work.give_up_at_s = min(work.give_up_at_s, clock.now_s() + self.limit_s)

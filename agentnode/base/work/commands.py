@@ -90,6 +90,9 @@ class Command:
         self._guard = Guarded(words, Policy.STEP, env)
         held.activity.commands.add(self)
         running_commands.add(self)
+        self._work = held.activity.caller()
+        if self._work is not None:
+            held.activity.add(self._work, self)
         if held.activity.is_closed:
             self.stop(0)  # the guard then starts nothing
         try:
@@ -99,8 +102,6 @@ class Command:
         except BaseException:
             self._close()
             raise
-        if (work := held.activity.caller()) is not None:
-            held.activity.add(work, self)
 
     def wait(self) -> None:
         """Block until there is a result."""
@@ -238,4 +239,6 @@ class Command:
     def _close(self) -> None:
         self._guard.close()
         running_commands.discard(self)
+        if self._work is not None:
+            self._work.jobs.discard(self)
         self._held.activity.commands.discard(self)

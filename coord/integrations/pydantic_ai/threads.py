@@ -7,11 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
+from anyio import CapacityLimiter
+from anyio.to_thread import current_default_thread_limiter
 from pydantic_ai import _utils
 
-from agentnode.handler.adapters import tracked_call
+from agentnode import current_context
+from agentnode.handler.adapters import state_of, tracked_call
+from coord.common import clock
+
+_DEFAULT_THREADS: Final = 40  # of anyio
 
 
 def track_threads() -> None:
@@ -20,5 +26,13 @@ def track_threads() -> None:
 
 
 async def _run_sync(original: Any, function: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    ctx, shared = current_context(), current_default_thread_limiter()
+    # Each attempt gets its own limit, unless the application has chosen one. Virtual time counts
+    # the threads of the shared limiter.
+    if ctx is not None and shared.total_tokens == _DEFAULT_THREADS and not clock.is_virtual():
+        own = state_of(ctx).setdefault(
+            f"{__name__}.{id(shared)}", CapacityLimiter(_DEFAULT_THREADS)
+        )
+        options.setdefault("limiter", own)
     with tracked_call(partial(function, *args)) as call:
         return await original(call, **options)

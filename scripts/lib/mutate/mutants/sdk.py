@@ -41,7 +41,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "handler-that-does-not-stop-goes-on",
         "agentnode/runners/process_pool.py",
-        "loop.call_later(self._kill_after_s, self._give_up)",
+        "loop.call_later(self._kill_after_s, self._end_grace)",
         "loop.call_later(self._kill_after_s, self._tell_end)",
         f"{_NODE}::test_handlers_that_compute_run_in_processes_that_stay",
     ),
