@@ -34,6 +34,7 @@ EXEMPT = {
     "chaos.stock.node": "a configuration that the harness writes",
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
+    "chaos.workloads.scripts": "what its handlers write",
     "coord.storage.backup.directory": "backups, which are binary and streamed",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
