@@ -50,8 +50,11 @@ class CommandTimeoutError(subprocess.TimeoutExpired, TimeoutError):
 
 
 def _described(error: CommandFailedError | CommandTimeoutError, what: str) -> str:
-    output = str(error.stderr or error.output)[-_SHOWN_CHARS:]
-    return f"the command {error.cmd[:200]!r} {what}\n{output}".strip()
+    """Summaries show only the first line, so that has the end of the output too."""
+    streams = [str(one).strip()[-_SHOWN_CHARS:] for one in (error.output, error.stderr) if one]
+    lines = "\n".join(streams).splitlines()
+    summary = ": ".join([f"the command {error.cmd[:200]!r} {what}", *lines[-1:]])
+    return "\n".join([summary, *lines]) if len(lines) > 1 else summary
 
 
 class Execution:

@@ -24,7 +24,7 @@ from agentnode.runners.forks import default_signals_in_forks
 from agentnode.runners.in_process import Runner
 from agentnode.runners.loop import guarded
 from agentnode.runners.sentinels import sentinels
-from agentnode.worker.exiting import exit_worker
+from agentnode.worker.exiting import can_end_work, exit_worker
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.load.monitor import LoadMonitor
 from agentnode.worker.pause_guard import PauseGuard
@@ -124,14 +124,18 @@ async def serve(
         os._exit(0)
 
 
-def _exit_to_stop(keeper: KeeperProcess, attempts: list[HeldTask]) -> None:
+async def _exit_to_stop(keeper: KeeperProcess, attempts: list[HeldTask]) -> None:
+    """Exit, unless some of the work would survive that."""
+    has_escaped = any(one.activity.has_escaped_jobs() for one in attempts)
+    if has_escaped or not await asyncio.to_thread(can_end_work, min(o.arrived_s for o in attempts)):
+        return
     task_ids = [one.claim.task_id for one in attempts]
     structlog.get_logger("agentnode").warning("exiting to stop running work", task_ids=task_ids)
     flush(_LAST_SPANS_S)
     with contextlib.suppress(OSError, ValueError):
         sys.stderr.flush()
         sys.stdout.flush()
-    exit_worker(keeper.hand_over(), min(one.arrived_s for one in attempts))
+    exit_worker(keeper.hand_over())
 
 
 async def _connect(client: Client, config: WorkerConfig) -> None:

@@ -149,6 +149,8 @@ class RunFiles(Protocol):
 
     async def check(self) -> None: ...
 
+    async def settled(self) -> None: ...
+
     async def close(self) -> None: ...
 
 
@@ -690,6 +692,8 @@ class Run(ABC):
     async def release_locks(self, *, suspends: bool) -> bool:
         if suspends:  # this reports work that has outlasted the stop timeout; no other is left
             await self.wait_for_work(lambda one: bool(one.locks) and not one.is_open)
+            if self.files is not None:
+                await self.files.settled()
         return self.locks is not None and await self.locks.before_waiting(suspends=suspends)
 
     def is_reacting(self) -> bool:
@@ -705,7 +709,7 @@ class Run(ABC):
         return max(0, self._active_s + grace_for(pending) - clock.now_s())
 
     def has_busy_lock(self) -> bool:
-        if self.held.activity.has_locked_jobs():
+        if self.held.activity.delays_suspension():
             return True
         return self.locks is not None and self.locks.delays_suspension()
 
@@ -730,7 +734,7 @@ class Run(ABC):
         """Keep new calls from starting, unless an effect is running, or more steps than these."""
         with self._lock:
             is_busy = idle_steps is not None and self._open > idle_steps + self.waits.count
-            is_busy = is_busy or self.held.activity.has_locked_jobs()
+            is_busy = is_busy or self.held.activity.delays_suspension()
             if is_busy or self.held_back or any(kind is Kind.EFFECT for kind, _ in self._exclusive):
                 return False
             self.held_back = asyncio.Event()

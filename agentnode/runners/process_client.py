@@ -18,7 +18,7 @@ from agentnode.base import identity, logs
 from agentnode.base.exit_status import how_it_ended
 from agentnode.base.held import HeldTask
 from agentnode.base.process_groups import Kind, own_groups, variables_for
-from agentnode.base.work.trees import kill_trees
+from agentnode.base.work.trees import has_detached_child, kill_trees
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.runners.lease_feed import LeaseFeed
 
@@ -114,6 +114,10 @@ class HandlerProcess:
         if not self._renewed:
             asyncio.get_running_loop().call_later(_FEED_DELAY_S, self._feed)
         self._renewed.append(held)
+
+    async def has_detached_child(self, since_s: float) -> bool:
+        """Return whether a command that has started since this time would survive a kill."""
+        return await asyncio.to_thread(has_detached_child, {self._group} - {0}, since_s)
 
     def kill_if_stuck(self) -> None:
         """Kill the process if it only runs handlers that ignore their cancellation."""

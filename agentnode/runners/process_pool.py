@@ -34,6 +34,7 @@ from coord.client.tasks.emitted import Encoded
 _NEWS_PER_LEASE: Final = 10
 _QUARANTINE_IDLE_S: Final = 30.0
 _REGROUP_MS: Final = 100
+_STOP_POLL_S: Final = 0.5
 
 
 class Crash(NamedTuple):
@@ -122,7 +123,7 @@ class _Apart:
         self._kill_after_s = kill_after_s
         self._ending: asyncio.Future[Outcome | Crash] = asyncio.Future()
         self._asked: set[asyncio.Future[None]] = set()
-        self._killing: asyncio.TimerHandle | None = None
+        self._killing: asyncio.Task[None] | None = None
         self._lending = ExitStack()
 
     async def run(self) -> Outcome | Crash:
@@ -281,16 +282,19 @@ class _Apart:
             return
         news = {"cancel": self.held.cancel_reason, "detail": self.held.cancel_detail}
         self._say(news)
-        loop = asyncio.get_running_loop()
-        self._killing = loop.call_later(self._kill_after_s, self._end_grace)
+        self._killing = asyncio.create_task(self._kill_after_grace())
 
-    def _end_grace(self) -> None:
-        """A handler that has ended, and only waits for its work, is not ignoring anything."""
-        if self.held.activity.is_stopping:
-            loop = asyncio.get_running_loop()
-            self._killing = loop.call_later(self.held.activity.limit_s, self._give_up)
-        else:
-            self._give_up()
+    async def _kill_after_grace(self) -> None:
+        """Spare a handler that has ended and only waits for its work. Also wait for a command under
+        a lock that the kill would leave behind. The worker abandons both at its stop timeout."""
+        await asyncio.sleep(self._kill_after_s)
+        activity, since_s = self.held.activity, self.held.arrived_s
+        while not activity.is_abandoned and (  # noqa: ASYNC110 - none of these has an event
+            activity.is_stopping
+            or (activity.has_locks and await self._process.has_detached_child(since_s))
+        ):
+            await asyncio.sleep(_STOP_POLL_S)
+        self._give_up()
 
     def _give_up(self) -> None:
         self.is_stuck = True

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import math
 import os
 import signal
 import sys
@@ -16,15 +15,21 @@ import time
 from typing import Final, NoReturn
 
 from agentnode.base.process_groups import Kind, own_groups, read_groups
-from agentnode.base.work.trees import kill_trees
+from agentnode.base.work.trees import has_detached_child, kill_trees, start_time
 from coord.common.processes.guard import set_subreaper
-from coord.common.processes.table import Status, has_proc
+from coord.common.processes.table import Status
 
 _LOADED_S: Final = time.monotonic()  # before the application was imported
 
 
-def exit_worker(link: int, work_began_s: float) -> NoReturn:
-    """`link` is the socket to the keeper, or -1. The oldest attempt began at `work_began_s`."""
+def can_end_work(began_s: float) -> bool:
+    """Return whether an exit would end all commands of the attempts since a time. This blocks."""
+    handlers = [pid for pid, kind in read_groups(own_groups().fd).items() if kind is Kind.HANDLERS]
+    return not has_detached_child({os.getpid(), *handlers}, began_s)
+
+
+def exit_worker(link: int) -> NoReturn:
+    """`link` is the socket to the keeper, or -1."""
     set_subreaper(True)  # a shell may die of its closed pipes before it is found
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
@@ -33,31 +38,23 @@ def exit_worker(link: int, work_began_s: float) -> NoReturn:
     plan = json.dumps(
         [
             link,
-            *map(_start_time, (_LOADED_S, work_began_s)),
+            start_time(_LOADED_S),
             [*read_groups(own_groups().fd).items()],
         ]
     )
     os.execv(sys.executable, [sys.executable, "-P", "-m", "agentnode.worker.exiting", plan])
 
 
-def _start_time(monotonic_s: float) -> int:
-    """Convert a time to the unit of `Status.started`."""
-    age_s = time.monotonic() - monotonic_s
-    if not has_proc():
-        return math.floor(time.time() - age_s)
-    return math.floor((time.clock_gettime(time.CLOCK_BOOTTIME) - age_s) * os.sysconf("SC_CLK_TCK"))
-
-
 def main() -> None:
-    link, loaded, began, groups = json.loads(sys.argv[1])
+    link, loaded, groups = json.loads(sys.argv[1])
     keepers = {pid for pid, kind in groups if kind == Kind.KEEPER}
-    own = {os.getpgrp(), os.getsid(0), *(pid for pid, _ in groups)} - {0}
+    helpers = {pid for pid, kind in groups if pid and kind != Kind.KEEPER}
 
     def is_work(pid: int, one: Status) -> bool:
-        """A child that is older than the application stems from a start script, as a proxy may. One
-        that is older than the attempts and has its own session is a daemon."""
-        since = loaded if one.session in own or one.group in own else began
-        return one.parent == os.getpid() and pid not in keepers and one.started >= since
+        """A child from before the application belongs to a start script, as a proxy may."""
+        is_attached = one.session == os.getsid(0) or one.group == os.getpgrp()
+        is_child = one.parent == os.getpid() and one.started >= loaded
+        return (is_child and is_attached) or (one.session or one.group) in helpers
 
     kill_trees(is_work)
     with contextlib.suppress(OSError):  # without a keeper, the leases expire

@@ -18,7 +18,6 @@ An attempt with locks is settled only when its work has stopped (`agentnode.base
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import nullcontext
 from typing import Any, Protocol, TypeVar, cast
@@ -75,6 +74,7 @@ from coord.common.tracing.active import active_tracer
 _GIVE_BACK_S = 3.0
 _DECLARE_S = 3.0
 _POLL_S = 0.05
+_EXIT_RETRY_S = 1.0
 _LAST_WRITES_S = 60.0  # effects are reported for 30 s after the loss of a lease
 _UNTRACED = nullcontext()
 _T = TypeVar("_T")
@@ -121,8 +121,8 @@ class Worker:
         self._client = client
         self._runner = runner
         self.on_attempt: AttemptObserver | None = None
-        # Ends the process, if a drain cannot stop these attempts. Otherwise it waits for them.
-        self._exit: Callable[[list[HeldTask]], object] | None = None
+        # Ends the process if that stops the work of these attempts. Otherwise a drain waits for it.
+        self._exit: Callable[[list[HeldTask]], Awaitable[None]] | None = None
         self._config = config
         self._slots = config.slots
         self._settled_at_s = float("-inf")  # when it last ran out of tasks
@@ -573,11 +573,12 @@ class Worker:
         await _first(self._all_settled.wait(), timeout_s=grace_s)
         await self._until(lambda: len(self._stopping()) == len(self._unsettled), _GIVE_BACK_S)
         if stopping := self._stopping():
-            if self._exit is not None and not self._wants_restart:
-                self._exit(stopping)
             task_ids = [one.claim.task_id for one in stopping]
             self._log.warning("shutdown waits for running work", task_ids=task_ids)
-            await self._until(lambda: not self._stopping(), math.inf)
+            while stopping := self._stopping():
+                if self._exit is not None and not self._wants_restart:
+                    await self._exit(stopping)
+                await self._until(lambda: not self._stopping(), _EXIT_RETRY_S)
             await _first(self._all_settled.wait(), timeout_s=_GIVE_BACK_S)
 
     def _stopping(self) -> list[HeldTask]:

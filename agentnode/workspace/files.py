@@ -19,6 +19,7 @@ from typing import Final
 
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.base.work.activity import current_work
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, name_of
@@ -43,6 +44,7 @@ _NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _FULL_DISK: Final = "full disk"
 _FULL_DISKS_TO_PARK: Final = 3
 _HELD_S_TO_WARN: Final = 300
+_FAILURE_DELAY_S: Final = 1.0
 _ENDED: Final = "the attempt has ended"
 _creating: Final = threading.Lock()
 
@@ -136,11 +138,22 @@ class Files:
         """Steps that outlast a failed handler are still recorded, so their writes count too."""
         step, workspaces = self._step_of(current_step()), [*self._workspaces.values()]
         workspace = next((one for one in workspaces if f"{path}/".startswith(f"{one.root}/")), None)
+        if workspace is not None and (ending := self._awaited_ending(workspace)) is not None:
+            ending.footprint.add(path, use)
+            return
         text = objection_to(path, workspace, step, self._run.lease_path)
         if text and self._run.is_recording:
             self._run.break_with(ReplayError(text))
         if workspace is not None and step is not None:
             step.footprint.add(path, use)
+
+    def _awaited_ending(self, workspace: Workspace) -> Ending | None:
+        """Return the ending that waits for the calling thread, whose step was interrupted."""
+        scope, work = current_step(), current_work.get()
+        if scope is None or work is None or work.is_open or not work.is_busy():
+            return None
+        own = (one for one in [*self._endings] if one.key == scope.slot.key and work.uses_files())
+        return next((one for one in own if workspace in one.workspaces), None)
 
     def started_process(self) -> None:
         if self._disk is not None:
@@ -292,7 +305,7 @@ class Files:
                 while self._endings and self._failure is None:
                     if self._is_holding and self._has_active_steps():
                         return
-                    await self._run.wait_for_work(lambda one: not one.is_open and one.uses_files())
+                    await self._outlast_work()
                     await self._record([*self._endings])
         except Exception as error:
             self.fail(error)
@@ -302,6 +315,27 @@ class Files:
             if self._failure is not None:
                 self._drop_endings(self._failure)
             self._set_reminder()
+
+    async def _outlast_work(self) -> None:
+        """Wait for the threads and commands of interrupted steps. If that takes long, the handler
+        sees their failures first, because it may be about to tell a thread to stop."""
+
+        timer: asyncio.TimerHandle
+
+        def write_failures() -> None:
+            nonlocal timer
+            for at, one in enumerate(self._endings):
+                if one.items and one.items[-1].key != one.key and not one.is_written:
+                    self._write(one)
+                    self._endings[at] = one._replace(is_written=True, on_written=lambda _: None)
+            timer = loop.call_later(_FAILURE_DELAY_S, write_failures)
+
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(_FAILURE_DELAY_S, write_failures)
+        try:
+            await self._run.wait_for_work(lambda one: not one.is_open and one.uses_files())
+        finally:
+            timer.cancel()
 
     def _set_reminder(self) -> None:
         """A step that waits for a held outcome looks like a slow one, so this can only warn."""
@@ -352,7 +386,7 @@ class Files:
             self._write(ending)
 
     def _write(self, ending: Ending) -> None:
-        if ending.items:
+        if ending.items and not ending.is_written:
             if (step := self._step_behind(ending)) and step.outer is not None:
                 step.outer.inner_steps.discard(step)  # it may resume during the next scan
             self._run.journal.submit(ending.items, ending.on_written)
@@ -446,10 +480,14 @@ class Files:
         with contextlib.suppress(Exception):  # it is now the run's fatal error
             await self._protected(work)
 
+    async def settled(self) -> None:
+        """Return when no changes are being stored."""
+        await self._until(lambda: self._settling is None)
+
     async def close(self) -> None:
         """Record what can still be recorded, and remove the directories."""
         try:
-            await self._until(lambda: self._settling is None)
+            await self.settled()
             await self._run.journal.drained()
         finally:
             self._failure = self._failure or TaskCancelledError(_ENDED)

@@ -36,6 +36,7 @@ class Ending(NamedTuple):
     replacement: tuple[Workspace, Tree] | None = None
     is_in_graph: bool = False  # see `Step.hand_over`
     is_cleanup: bool = False
+    is_written: bool = False  # ahead of its changes
 
     @property
     def keeps_changes(self) -> bool:

@@ -16,7 +16,6 @@ EXEMPT = {
     "agentnode.releases": "copies source byte for byte, and reads its own files",
     "agentnode.replay.default.program": "hashes a module that Python has loaded",
     "agentnode.worker.load.meter": "/proc and /sys",
-    "agentnode.worker.orphans": "/proc",
     "agentnode.worker.subprocesses": "/proc",
     "agentnode.workspace.relocating": "files of a workspace, byte for byte",
     "chaos.about": "/proc",

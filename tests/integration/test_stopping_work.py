@@ -26,7 +26,8 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="needs /proc"),
 ]
 
-IN_COROUTINES = [f"deploy {one}" for one in ("thread", "session", "nested", "pooled", "shell")]
+IN_COROUTINES = [f"deploy {one}" for one in ("thread", "nested", "pooled", "shell", "fed")]
+UNKILLABLE = ["deploy session", "deploy killed", "plain_apart session"]
 AWAITED = [*IN_COROUTINES, "deploy effect", "plain step"]
 STOPPED = ["deploy exec", "plain exec"]
 IN_ORDER, CUT_SHORT = ["start", "end", "next"], ["start", "next"]
@@ -115,7 +116,7 @@ async def deploys(tmp_path):
 
 
 async def test_a_cancelled_run_keeps_its_lock_until_its_script_has_ended(deploys):
-    awaited = [*AWAITED, "apart thread", "deploy thread waits", "parent thread"]
+    awaited = [*AWAITED, *UNKILLABLE, "apart thread", "deploy thread waits", "parent thread"]
     stopped = [*STOPPED, "plain_apart step", "parent exec"]
     async with deploys.worker() as worker:
         for one in await deploys.start(awaited + stopped):
@@ -146,7 +147,7 @@ async def test_the_retry_of_a_timed_out_attempt_waits_for_longer_than_a_lease(de
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 async def test_a_block_that_the_handler_leaves_waits_for_its_steps(deploys, loop):
-    cases = [*(f"{one} race" for one in IN_COROUTINES), "deploy thread caught"]
+    cases = [*(f"{one} race" for one in IN_COROUTINES), "deploy thread caught", "deploy impatient"]
     deploys.env["AGENTNODE_LOOP"] = loop
     async with deploys.worker():
         ids = await deploys.start([*cases, "deploy exec race"])
@@ -159,7 +160,7 @@ async def test_a_block_that_the_handler_leaves_waits_for_its_steps(deploys, loop
 
 
 async def test_a_drained_worker_ends_its_work_and_loses_no_lease(deploys):
-    cases = [*AWAITED, *STOPPED, "apart thread"]
+    cases = [*AWAITED, *STOPPED, "apart killed"]
     async with deploys.worker() as first:
         ids = await deploys.start(cases)
         await deploys.start(["deploy thread fails"], max_attempts=1)
@@ -170,9 +171,26 @@ async def test_a_drained_worker_ends_its_work_and_loses_no_lease(deploys):
             first.signal(signal.SIGTERM)
             assert await first.wait(60) == 0
             tasks = await deploys.completed(ids)
-    assert {(one.attempt, one.lost_leases) for one in tasks} == {(1, 0)}
+    assert {(one.attempt, one.lost_leases, one.last_error) for one in tasks} == {(1, 0, "")}
     deploys.check([*cases, "deploy thread cancelled"], CUT_SHORT)
     assert set(deploys.ledger("deploy thread fails")) == {"start", "next"}
+
+
+@pytest.mark.parametrize("case", UNKILLABLE[:2])
+async def test_a_drained_worker_waits_for_work_that_its_exit_would_not_end(deploys, case):
+    async with deploys.worker() as first:
+        ids = await deploys.start([case])
+        daemons = [psutil.Process(await deploys.call("daemon"))] if "session" in case else []
+        first.signal(signal.SIGTERM)
+        await eventually(lambda: "shutdown waits for running work" in first.log)
+        async with deploys.worker():
+            await deploys.call("unblock")
+            deploys.go([case])
+            await deploys.completed(ids)
+    deploys.check([case], IN_ORDER)
+    for one in daemons:
+        assert one.status() != psutil.STATUS_ZOMBIE
+        one.kill()
 
 
 async def test_an_embedded_worker_waits_at_its_shutdown(deploys):
@@ -246,13 +264,19 @@ async def test_an_interrupted_command_does_not_overwrite_the_fallback(deploys):
     deploys.check(["fall_back shell"], CUT_SHORT)
 
 
+async def test_a_handler_can_stop_the_thread_that_its_workspace_waits_for(deploys):
+    async with deploys.worker():
+        (task,) = await deploys.completed(await deploys.start(["cooperate thread"]))
+    assert json.loads(task.result) == "True"
+
+
 async def test_daemons_and_shared_servers_are_neither_awaited_nor_killed(deploys):
     async with deploys.worker():
         await deploys.client.tasks.cancel(*await deploys.start(["share cat"]))
         (second,) = await deploys.completed([await deploys.submit("share cat")])
         assert json.loads(second.result)
         attached, *daemons = await deploys.call("servers")
-        daemons = [psutil.Process(pid) for pid in daemons]
+        daemons = [psutil.Process(pid) for pid in [*daemons, await deploys.call("lazy")]]
         await eventually(lambda: not os.path.exists(f"/proc/{attached}/exe"))
     states = [one.status() for one in daemons]
     for one in daemons:

@@ -41,7 +41,31 @@ async def shell(line: str) -> None:
     await process.communicate()
 
 
+async def fed(line: str) -> None:
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    process = await asyncio.create_subprocess_shell(f"{line}; wc -c", **pipes)
+    await process.communicate(bytes(10**6))
+
+
+async def killed(line: str) -> None:
+    process = await asyncio.create_subprocess_shell(f"({line}); true", stdout=subprocess.PIPE)
+    try:
+        await process.communicate()
+    except asyncio.CancelledError:
+        process.kill()  # only the outer shell
+        raise
+
+
+async def impatient(line: str) -> None:
+    process = await asyncio.create_subprocess_shell(line, stdout=subprocess.PIPE)
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(process.communicate(), 1)
+
+
 WAYS = {
+    "fed": lambda ctx, line: ctx.step(fed, line),
+    "killed": lambda ctx, line: ctx.step(killed, line),
+    "impatient": lambda ctx, line: ctx.step(impatient, line),
     "thread": lambda ctx, line: ctx.step(asyncio.to_thread, blocking, line),
     "session": lambda ctx, line: ctx.step(asyncio.to_thread, blocking, line, True),
     "nested": lambda ctx, line: ctx.step(nested, line),
@@ -97,7 +121,7 @@ async def apart(ctx: Context, folder: str, way: str, event: str = "") -> None:
 def deploy_plainly(ctx: TaskContext, folder: str, way: str, event: str = "") -> None:
     line = SCRIPT.format(folder=folder)
     with ctx.lock(folder):
-        ctx.exec(line) if way == "exec" else ctx.step(blocking, line)
+        ctx.exec(line) if way == "exec" else ctx.step(blocking, line, way == "session")
 
 
 agent.task(name="plain")(deploy_plainly)
@@ -138,7 +162,45 @@ async def servers(ctx: Context) -> list[int]:
         return [*map(int, (await ctx.step(asyncio.to_thread, sh_blocking, root, line)).split())]
 
 
+_stop = threading.Event()
+
+
+def until_stopped(root: Path, folder: str) -> None:
+    Path(folder, "ledger").write_text("start")
+    (root / "out").write_text(str(_stop.wait(120)))
+
+
+@agent.task()
+async def cooperate(ctx: Context, folder: str, way: str, event: str = "") -> str:
+    async with ctx.workspace() as root:
+        running = asyncio.ensure_future(ctx.step(asyncio.to_thread, until_stopped, root, folder))
+        await ctx.step(has_started, folder)
+        running.cancel()
+        await asyncio.wait([running])
+        _stop.set()
+        await ctx.sleep(2_000)
+        return await ctx.step(sh, root, "cat out")
+
+
+@agent.task()
+def daemon() -> int:
+    return subprocess.Popen(["sleep", "120"], start_new_session=True).pid
+
+
 _shared = {}
+
+
+async def start_lazily() -> int:
+    if "server" not in _shared:
+        _shared["server"] = await asyncio.create_subprocess_exec("sleep", "120")
+        raise ConnectionError("not ready")
+    return _shared["server"].pid
+
+
+@agent.task()
+async def lazy(ctx: Context) -> int:
+    async with ctx.lock("lazy"), ctx.workspace():
+        return await ctx.step(start_lazily)
 
 
 async def use_server(folder: str) -> int:

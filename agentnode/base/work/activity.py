@@ -31,13 +31,21 @@ current_work: ContextVar[Work | None] = ContextVar("work", default=None)
 class Job(Protocol):
     """A call in a thread, or a subprocess."""
 
+    @property
+    def may_be_server(self) -> bool:
+        """True if the caller has started it, and only a timeout could have ended a wait for it."""
+
+    @property
+    def has_escaped(self) -> bool:
+        """True if it continues in a process that is no longer below the worker."""
+
     def is_running(self) -> bool: ...
 
     def is_abandoned(self) -> bool:
         """Return whether its caller has stopped waiting for it."""
 
     def interrupt(self) -> None:
-        """Help it to end. The event loop calls this repeatedly after its step has failed."""
+        """Help it to end. The event loop calls this repeatedly once its step has ended."""
 
 
 class Command(Protocol):
@@ -95,8 +103,10 @@ class Activity:
         work.is_open, token = True, current_work.set(work)
         try:
             yield
-        except BaseException:
+        except BaseException as error:
             work.has_failed = True
+            if not _is_interruption(error):
+                work.jobs -= {one for one in [*work.jobs] if one.may_be_server}
             raise
         finally:
             work.is_open = False
@@ -139,10 +149,13 @@ class Activity:
         """Return whether the attempt must wait for this work before it leaves the worker."""
         return bool(work.locks) or ((self.is_cancelled or not work.is_open) and work.uses_files())
 
-    def has_locked_jobs(self) -> bool:
-        """Return whether a lock needs the lease, so that the run may not suspend."""
-        busy = self.busy(lambda one: bool(one.locks) and one.has_jobs())
+    def delays_suspension(self) -> bool:
+        """Return whether a lock or a workspace needs the lease to wait for a job."""
+        busy = self.busy(lambda one: self.delays_end(one) and one.has_jobs())
         return any(clock.now_s() < one.give_up_at_s for one in busy)
+
+    def has_escaped_jobs(self) -> bool:
+        return any(job.has_escaped for one in self.busy(self.delays_end) for job in [*one.jobs])
 
     def must_stop(self) -> bool:
         """Return whether the worker must wait for a cancelled handler, however long it takes."""
@@ -157,8 +170,9 @@ class Activity:
             elif work.is_busy() and matters(work):
                 work.give_up_at_s = min(work.give_up_at_s, clock.now_s() + self.limit_s)
                 found.append(work)
-                for job in [*work.jobs] if work.has_failed else ():
-                    job.interrupt()
+                for job in () if work.is_open else [*work.jobs]:
+                    if work.has_failed or job.is_abandoned():
+                        job.interrupt()
         return found
 
     async def wait(
@@ -191,6 +205,11 @@ class Activity:
         self.locks_around = tuple
         self._works.clear()
         self._outside_steps.clear()
+
+
+def _is_interruption(error: BaseException) -> bool:
+    causes = error, error.__context__
+    return any(isinstance(one, asyncio.CancelledError | TimeoutError) for one in causes)
 
 
 async def pause(since_s: float, *, is_real: bool) -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import errno
 import math
 import os
 import selectors
@@ -134,6 +135,8 @@ class Command:
 
     # ---- as a job of its step
 
+    may_be_server = has_escaped = False
+
     def is_running(self) -> bool:
         return self in running_commands and (self._was_stopped or not self._result.done())
 
@@ -152,6 +155,8 @@ class Command:
             self._supervise()
         except BaseException as error:
             failure = error
+            if isinstance(error, OSError) and error.errno == errno.E2BIG:
+                error.filename = self._program  # and not its guard
         self._close()
         self._publish(failure)
 

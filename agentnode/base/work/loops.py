@@ -9,34 +9,37 @@ import asyncio
 import contextlib
 import os
 import sys
-from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any, Final
 
-from agentnode.base.work.activity import current_activity
+from agentnode.base.work.activity import Activity, Work, current_activity
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.base.work.trees import kill_trees
 
 THREADS_PER_RUN: Final = min(32, (os.cpu_count() or 1) + 4)  # asyncio's default for a whole loop
+_OUTPUTS: Final = ("stdout", "stderr")
 _hooks: dict[asyncio.AbstractEventLoop, _Hooks] = {}
 
 
 class _Thread:
-    """One call in an executor. It stands in for the executor, to get the thread's own future."""
+    """One call in a thread. It stands in for its executor, to get the thread's own future."""
 
-    running: Future[Any]
     awaited: asyncio.Future[Any]
+    may_be_server = has_escaped = False
 
-    def __init__(self, executor: Executor) -> None:
-        self._executor = executor
+    def __init__(self, activity: Activity, work: Work, submit: Callable[..., Future[Any]]) -> None:
+        self._activity, self._work, self._submit = activity, work, submit
 
     def submit(self, *call: Any) -> Future[Any]:
-        self.running = self._executor.submit(*call)
-        return self.running
+        running = self._submit(*call)
+        self._activity.add(self._work, self)
+        running.add_done_callback(lambda _: self._work.jobs.discard(self))
+        return running
 
     def is_running(self) -> bool:
-        return not self.running.done()
+        return self in self._work.jobs
 
     def is_abandoned(self) -> bool:
         return self.awaited.cancelled()
@@ -51,23 +54,22 @@ def tracked_call(function: Callable[[], Any]) -> Iterator[Callable[[], Any]]:
     if (activity := current_activity.get()) is None or (work := activity.caller()) is None:
         yield function
         return
-    job = _Thread(Executor())
-    job.running, job.awaited = Future(), asyncio.Future()
+    job = _Thread(activity, work, Future)
+    job.awaited = asyncio.Future()
+    running = job.submit()
 
     def call() -> Any:
-        if not job.running.set_running_or_notify_cancel():
+        if not running.set_running_or_notify_cancel():
             return None
         try:
             return function()
         finally:
-            job.running.set_result(None)
-            work.jobs.discard(job)
+            running.set_result(None)
 
-    activity.add(work, job)
     try:
         yield call
     finally:
-        job.running.cancel()  # unless it has started
+        running.cancel()  # unless it has started
         job.awaited.cancel()
 
 
@@ -77,6 +79,26 @@ class _Subprocess:
         self._pipes = [transport.get_pipe_transport(fd) for fd in range(3)]
         self._is_in_workspace = is_in_workspace
         self._killing: Future[None] | None = None
+        self._is_abandoned = False
+        self._loop, self._task = asyncio.get_running_loop(), asyncio.current_task()
+        for reader in filter(None, (getattr(protocol, one, None) for one in _OUTPUTS)):
+            reader.read = partial(self._read, reader.read)
+
+    async def _read(self, read: Callable[[int], Awaitable[bytes]], n: int = -1) -> bytes:
+        """Reading to the end, as `communicate` does, shows that the process is no server."""
+        try:
+            return await read(n)
+        except asyncio.CancelledError:
+            self._is_abandoned |= n < 0
+            raise
+
+    @property
+    def may_be_server(self) -> bool:
+        return self._task is asyncio.current_task(self._loop) and not any(self._pipes)
+
+    @property
+    def has_escaped(self) -> bool:
+        return self._transport.get_returncode() is not None and self.is_running()
 
     def is_running(self) -> bool:
         """A process whose input is still open is a server, which other runs may share. Open output
@@ -84,21 +106,23 @@ class _Subprocess:
         has_input, *has_output = [bool(one) and not one.is_closing() for one in self._pipes]
         is_dying = self._killing is not None and not self._killing.done()
         is_alive = self._transport.get_returncode() is None or any(has_output)
-        return is_dying or (is_alive and not has_input)
+        return is_dying or (is_alive and (self._is_abandoned or not has_input))
 
     def is_abandoned(self) -> bool:
-        return False
+        return self._is_abandoned
 
     def interrupt(self) -> None:
         """Kill a command in the workspace, whose changes are taken back anyway. Discard the output
         that nothing reads, or a full pipe would block the command forever."""
         if not self.is_running():
             return
+        if self._pipes[0] is not None:
+            self._pipes[0].close()  # after its remaining input
         if self._is_in_workspace and not self._killing and self._transport.get_returncode() is None:
             own = self._transport.get_pid(), os.getpid()
             kill = partial(kill_trees, lambda pid, status: (pid, status.parent) == own)
             self._killing = LimitedExecutor(1).submit(kill)
-        for name, pipe in zip(("stdout", "stderr"), self._pipes[1:], strict=True):
+        for name, pipe in zip(_OUTPUTS, self._pipes[1:], strict=True):
             reader: Any = getattr(self._protocol, name, None)
             if getattr(reader, "_paused", False):
                 reader.set_exception(BrokenPipeError("the step that started the command has ended"))
@@ -138,11 +162,8 @@ class _Hooks:
             activity.executor = executor
         if (work := activity.caller()) is None:
             return original(executor, func, *args)
-        job = _Thread(executor)
+        job = _Thread(activity, work, executor.submit)
         job.awaited = original(job, func, *args)
-        activity.add(work, job)
-        finished = [job]  # emptied, so that the future does not keep a reference cycle
-        job.running.add_done_callback(lambda _: work.jobs.discard(finished.pop()))
         return job.awaited
 
     def _start_thread(self, work: Callable[[], None]) -> None:

@@ -11,6 +11,7 @@ import pytest
 from pydantic import SecretStr
 
 from agentnode import Agent, Context, ExecResult, PermanentError, TaskContext, current_context
+from coord.testing import explore
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
 
@@ -77,9 +78,10 @@ def test_results(command, options, expected):
         ("a\0", {}, PermanentError, "NUL"),
         ("true", {"env": {"A": None}}, PermanentError, r"env\['A'\]"),
         ("true", {"timeout_ms": float("nan")}, PermanentError, "timeout_ms"),
+        (["echo", "a" * 10**6], {}, OSError, "too long: 'echo'"),
         (["no-such-program"], {}, FileNotFoundError, "no-such-program"),
         ("true", {"cwd": "/no-such-folder"}, FileNotFoundError, "no-such-folder"),
-        ("echo why >&2; false", {"check": True}, subprocess.CalledProcessError, "code 1\nwhy"),
+        ("echo why >&2; false", {"check": True}, subprocess.CalledProcessError, "code 1: why"),
     ],
 )
 def test_errors(command, options, kind, text):
@@ -117,7 +119,7 @@ async def test_a_replay_repeats_no_command(cluster, agent):
 async def test_a_timeout_ends_the_tree_and_is_replayed(cluster, agent):
     @agent.task()
     def job(ctx: TaskContext) -> list:
-        with pytest.raises(TimeoutError, match="timed out after 3000 ms\nbegun") as caught:
+        with pytest.raises(TimeoutError, match="timed out after 3000 ms: begun") as caught:
             ctx.exec(f"echo ran >> ledger; {DETACHED}; sleep 120", timeout_ms=3_000)
         alive = ctx.step(is_alive)
         ctx.sleep(60_000)
@@ -147,6 +149,20 @@ async def test_long_output_keeps_both_ends(cluster, agent):
 
     omitted = 50_000_011 - 2**20
     assert await run(cluster, agent, job) == f"first\n\n[... {omitted} bytes omitted ...]\nlast\n"
+
+
+async def test_the_explorer_runs_commands_and_threads_under_a_lock(agent):
+    @agent.task()
+    async def job(ctx: Context) -> str:
+        async with ctx.lock("files"), ctx.workspace() as root:
+            await ctx.exec("echo a >> a", cwd=root)
+            await ctx.step(asyncio.to_thread, subprocess.call, ["true"])
+            return (await ctx.exec("cat a", cwd=root)).stdout
+
+    async def scenario(cluster):
+        assert await run(cluster, agent, job) == "a\n"
+
+    await explore(scenario, seconds=3)
 
 
 settings = {}

@@ -8,7 +8,11 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 # The keeper is a process of its own, and outages are told to people.
 # The load monitor divides CPU time by real time.
+# Commands are real processes, which run in real time.
 OWN_CLOCKS = {
+    "agentnode/base/work/commands.py",
+    "agentnode/base/work/trees.py",
+    "agentnode/worker/exiting.py",
     "agentnode/worker/lease_keeper.py",
     "agentnode/base/outage.py",
     "agentnode/worker/load/monitor.py",

@@ -41,8 +41,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "handler-that-does-not-stop-goes-on",
         "agentnode/runners/process_pool.py",
-        "loop.call_later(self._kill_after_s, self._end_grace)",
-        "loop.call_later(self._kill_after_s, self._tell_end)",
+        "await asyncio.sleep(self._kill_after_s)",
+        "await asyncio.Future()",
         f"{_NODE}::test_handlers_that_compute_run_in_processes_that_stay",
     ),
     mutant(
