@@ -69,6 +69,8 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
             "user_id",
             "resolved_run_id",
         ),
+        "pydantic_ai:_utils": _exists,
+        "pydantic_ai.workspaces:_host": _exists,
         "pydantic_ai._utils:run_in_executor": _uses("run_sync"),
         "pydantic_ai.workspaces:LocalWorkspaceBackend.run": _uses("_run"),
         "pydantic_ai.workspaces:LocalWorkspaceBackend._run": _uses(

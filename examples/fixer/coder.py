@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from agentnode import Agent, PermanentError, Retry, TaskContext
+from agentnode import Agent, PermanentError, Retry, TaskContext, current_context
 from examples.fixer.scripted import ask_model
 
 TEST_COMMAND = "python -m unittest"
@@ -23,15 +23,15 @@ def fix_tests(ctx: TaskContext, repository: str, destination: str) -> str:
     """Fix the tests of a repository. If a person approves the diff, deliver the fixed copy."""
     with ctx.workspace() as root:
         ctx.step(check_out, root, repository)
-        failure = ctx.step(shell, ctx, root, TEST_COMMAND)
+        failure = ctx.step(shell, root, TEST_COMMAND)
         messages = [{"role": "user", "content": f"Fix this failure:\n{failure}"}]
         for _ in range(MAX_TURNS):
             reply = ctx.step(ask_model, messages)
             if "tool" not in reply:
                 break
-            output = ctx.step(use_tool, ctx, root, reply)
+            output = ctx.step(use_tool, root, reply)
             messages = [*messages, reply, {"role": "tool", "content": output}]
-        if not ctx.step(tests_pass, ctx, root):
+        if not ctx.step(tests_pass, root):
             raise PermanentError("the model has not fixed the tests")
         # No worker is needed during this wait, and any worker may continue after it.
         ctx.approve("diff", ctx.step(diff, root, repository))
@@ -39,17 +39,19 @@ def fix_tests(ctx: TaskContext, repository: str, destination: str) -> str:
         return reply["content"]
 
 
-def use_tool(ctx: TaskContext, root: Path, call: dict[str, str]) -> str:
+def use_tool(root: Path, call: dict[str, str]) -> str:
     """Tools need not be idempotent, because the changes of an interrupted step are taken back."""
     if call["tool"] == "shell":
-        return shell(ctx, root, call["command"])
+        return shell(root, call["command"])
     return edit(root, call["path"], call["old"], call["new"])
 
 
-def shell(ctx: TaskContext, root: Path, command: str) -> str:
+def shell(root: Path, command: str) -> str:
     """A workspace is no sandbox. With a real model, run this in a container that mounts `root`."""
     path = os.pathsep.join([os.path.dirname(sys.executable), *os.get_exec_path()])
     environment = {"PATH": path, "PYTHONDONTWRITEBYTECODE": "1"}  # none of the worker's secrets
+    ctx = current_context()
+    assert isinstance(ctx, TaskContext)
     done = ctx.exec(command, cwd=root, env=environment)
     return f"exit code {done.returncode}\n{done.stdout}{done.stderr}"
 
@@ -65,8 +67,8 @@ def edit(root: Path, name: str, old: str, new: str) -> str:
     return f"edited {name}"
 
 
-def tests_pass(ctx: TaskContext, root: Path) -> bool:
-    return shell(ctx, root, TEST_COMMAND).startswith("exit code 0\n")
+def tests_pass(root: Path) -> bool:
+    return shell(root, TEST_COMMAND).startswith("exit code 0\n")
 
 
 def check_out(root: Path, repository: str) -> None:

@@ -27,6 +27,7 @@ LEFT_OUT = {
     "workflow.train_shard": _NEEDS_A_WORKFLOW,
     "workflow.checkpoint": _NEEDS_A_WORKFLOW,
     "workspaces.try_fix": "it needs a snapshot, so it runs as a child of `repair`",
+    "commands.count_words": "it has one command, whose real output it parses",
     "desk.bank_event": "it only signals another task",
     "desk.reply": "it starts a workflow",
     "recommender.roll_out": "it reads the keys that the rest of its workflow writes",
@@ -36,6 +37,9 @@ LEFT_OUT = {
 _ASSUMED = """
 import asyncio
 from agentnode import ApprovalRejectedError, Context, PermanentError, TaskContext
+from agentnode import ExecResult
+def command(words, cwd=None, check=False) -> ExecResult:
+    return ExecResult(0, world.model(words, sorted(one.name for one in cwd.iterdir())), "")
 """
 _BANK = """
 class Bank:
@@ -69,8 +73,6 @@ async def send_mail(address: str) -> str:
     return world.mail(address)
 class os:
     environ = {{"TRANSLATOR_KEY": "secret"}}
-def git(root, *arguments: str) -> str:
-    return world.model(*arguments)
 """,
     "testing-faults": """
 class bank:
@@ -78,6 +80,10 @@ class bank:
         return False
     async def refund(order, idempotency_key=""):
         world.pay(order, idempotency_key=idempotency_key)
+""",
+    "commands": """
+async def run_script(version: str, grant) -> str:
+    return world.model(version)
 """,
     "coordination": """
 async def read(account: str) -> int:
@@ -114,10 +120,6 @@ def write(root, name: str, text: str) -> None:
     world.read(name, text)
     (root / name).write_text(text)
     os.utime(root / name, (1, 1))
-def run(root, name: str) -> str:
-    return world.model(name, sorted(one.name for one in root.iterdir()))
-def install(root) -> None:
-    pass
 """,
     "coder": """
 def check_out(root, repository: str) -> None:
@@ -204,6 +206,9 @@ def programs() -> Iterator[Program]:
 def _files() -> Iterator[tuple[str, list[Any]]]:
     for path in [ROOT / "README.md", *sorted((ROOT / "docs" / "guides").glob("*.md"))]:
         blocks = Page(str(path)).blocks("python")
+        # Commands become calls to the world too.
+        blocks = [one.replace("ctx.exec(", "ctx.step(command, ") for one in blocks]
+        blocks = [one.replace("(ctx.exec,", "(command,") for one in blocks]
         yield path.stem, [node for block in blocks for node in ast.parse(block).body]
     for path in sorted((ROOT / "examples").rglob("*.py")):
         yield path.stem, ast.parse(path.read_text("utf-8")).body
@@ -221,6 +226,7 @@ def _services(defined: dict[str, ast.stmt]) -> dict[str, ast.stmt]:
     found = {}
     for function in defined.values():
         local = {one.name for one in ast.walk(function) if isinstance(one, FUNCTIONS)}
+        local.add("command")  # see `_ASSUMED`
         prefix = "async " if isinstance(function, ast.AsyncFunctionDef) else ""
         for call in ast.walk(function):
             if (method := durable_method(call)) not in ("step", "once"):

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
@@ -136,7 +135,7 @@ class _Hooks:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.workers = 0
         self._loop, self._before = loop, dict(vars(loop))
-        self._pool = ThreadPoolExecutor(sys.maxsize, "asyncio")  # each attempt has its own limit
+        self._idle: list[ThreadPoolExecutor] = []  # each has one thread, which ends with it
         self._wrappers: dict[str, object] = {
             "run_in_executor": partial(self._run_in_executor, loop.run_in_executor),
             "subprocess_exec": partial(_start_subprocess, loop.subprocess_exec),
@@ -145,7 +144,7 @@ class _Hooks:
         vars(loop).update(self._wrappers)
 
     def remove(self) -> None:
-        self._pool.shutdown(wait=False)
+        self._idle.clear()
         for name, wrapper in self._wrappers.items():
             if vars(self._loop).get(name) is wrapper:
                 delattr(self._loop, name)
@@ -167,8 +166,14 @@ class _Hooks:
         return job.awaited
 
     def _start_thread(self, work: Callable[[], None]) -> None:
-        """A background task of a handler may outlive its worker, and then use the next one's."""
-        _hooks[self._loop]._pool.submit(work)
+        """Reuse a thread or start one. A larger pool only estimates how many are idle, so it could
+        queue the work behind that of another run."""
+        thread = self._idle.pop() if self._idle else ThreadPoolExecutor(1, "asyncio")
+        thread.submit(work).add_done_callback(lambda _: self._keep(thread))
+
+    def _keep(self, thread: ThreadPoolExecutor) -> None:
+        if self.workers:
+            self._idle.append(thread)
 
     def _chosen_by_application(self) -> object:
         executor = getattr(self._loop, "_default_executor", None)

@@ -759,7 +759,8 @@ async def test_nor_is_a_thread_that_does(fleet):
 
 @pytest.mark.slow
 async def test_a_deadlock_is_found_when_a_writer_reaches_the_head_of_the_queue(fleet):
-    """The last reader waits behind a client, which gives up, and a reader, which is admitted."""
+    """The last reader waits behind a client, which gives up, and readers, which are admitted.
+    Until then, the writer is too far back in the queue for the search."""
 
     async def body(ctx, role):
         if role == "first reader":
@@ -776,11 +777,11 @@ async def test_a_deadlock_is_found_when_a_writer_reaches_the_head_of_the_queue(f
     first = await fleet.start(task, "first reader")
     client = asyncio.create_task(fleet.locks.acquire("counter", wait_ms=50_000))
     await fleet.cluster.settle()
-    others = await fleet.start(task, "reader", "writer", "last reader")
+    others = await fleet.start(task, *["reader"] * 7, "writer", "last reader")
     await fleet.go(first)
     assert await client is None
     await fleet.run()
-    assert await fleet.states(first, *others) == "DEAD COMPLETED COMPLETED COMPLETED"
+    assert await fleet.states(first, *others) == "DEAD" + " COMPLETED" * 9
 
 
 async def test_a_branch_that_can_proceed_is_no_deadlock(fleet):
