@@ -156,6 +156,18 @@ async def test_a_repeated_sequence_brings_the_same_tasks(node: LocalNode) -> Non
     assert node.server.state_machine.state.tasks[int(first.tasks[0].task_id[1:])].attempt == 1
 
 
+async def test_a_follower_does_not_call_an_interrupted_claim_unused(node, monkeypatch) -> None:
+    """The leader can still serve it, and its tasks would then wait for their leases to expire."""
+    monkeypatch.setattr("coord.node.rpc.streams.work.WorkStreams.is_leader", False)
+    worker = Worker(node, await node.stubs.open_session())
+    await worker.greet(free_slots=2, claim_sequences=[1, 2, 3])
+    await eventually(lambda: node.server.claim_queue.parked)
+    await worker.say(stop=True)
+    await eventually(lambda: worker.messages[-1].stopped)
+    unused = [sequence for m in worker.messages for sequence in m.unused]
+    assert sorted(unused) == [2, 3]
+
+
 async def test_a_worker_that_stops_is_told_what_is_unused(node: LocalNode) -> None:
     worker = Worker(node, await node.stubs.open_session())
     await worker.greet(free_slots=2, claim_sequences=[1, 2, 3])

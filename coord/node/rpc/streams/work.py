@@ -129,6 +129,10 @@ class WorkStreams(StreamService["_WorkerStream"]):
             if not streams:
                 del self._by_session[session_id]
 
+    @property
+    def is_leader(self) -> bool:
+        return self._leadership.leader_id == self._node_id
+
     def count_sessions(self) -> int:
         """Return the number of open sessions in the cluster."""
         return len(self._backend.state.sessions)
@@ -373,6 +377,11 @@ class _WorkerStream(Stream):
             if claimed.tasks or not waited:
                 since = clock.lease_start_s(wait.empty_at, self._loop.time())
                 self._assign(sequence, claimed, outcome, since)
+                return
+            if sequence in self._doubtful and not self._streams.is_leader:
+                # The leader may not have seen the cancellation yet, and can still serve the
+                # forwarded claim. Leave the sequence unanswered, so that the worker revokes it.
+                self._credit.filled(sequence, 0)
                 return
             if self._stopping:
                 self._credit.untouched(sequence)
