@@ -19,6 +19,7 @@ from coord.client.files.jobs import Job, run_here
 GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO)
 """The errors that mean that a path was removed, or replaced with another kind of entry."""
 
+_KEEP_ATIME: Final[int] = getattr(os, "O_NOATIME", 0)  # Scans on tmpfs rely on access times.
 _MAX_OPEN_DIRECTORIES: Final = 32
 _COARSEST_TICK_NS: Final = 2_000_000_000
 
@@ -29,7 +30,7 @@ class Disk:
     With `unlock`, it gives the owner full access to each directory that it opens."""
 
     def __init__(self, root: Path, *, unlock: bool = False) -> None:
-        self._root = root
+        self.root = root
         self._unlock = unlock
         self._open: dict[str, int] = {}
 
@@ -50,7 +51,7 @@ class Disk:
         while path and path not in self._open:
             path, _, name = path.rpartition("/")
             missing.append(name)
-        fd = self._open.pop(path) if path in self._open else self._enter(str(self._root), None)
+        fd = self._open.pop(path) if path in self._open else self._enter(str(self.root), None)
         self._open[path] = fd
         for name in reversed(missing):
             path = f"{path}/{name}" if path else name
@@ -73,8 +74,8 @@ class Disk:
     def reading(self, path: str) -> Iterator[tuple[int, os.stat_result]]:
         """Open a regular file for reading, and yield its descriptor and status."""
         parent, name = self.locate(path)
-        _require_file(os.lstat(name, dir_fd=parent))  # Opening a device can have side effects.
-        fd = self.open(path, os.O_RDONLY)
+        status = _require_file(os.lstat(name, dir_fd=parent))  # Opening a device has side effects.
+        fd = self.open(path, os.O_RDONLY | (_KEEP_ATIME if status.st_uid == os.geteuid() else 0))
         try:
             yield fd, _require_file(os.fstat(fd))
         finally:

@@ -151,7 +151,7 @@ def _decode(manifest: Frame, body: memoryview) -> Changes:
                 pieces.append(Piece(digest, min(size - start, PIECE_BYTES), frames[frame], offset))
             changes[path] = file_entry(mode, seconds * 10**9 + nanoseconds, tuple(pieces))
         elif kind == _DIRECTORY:
-            changes[path] = Entry("directory", mode)
+            changes[path] = Entry("directory", mode, mtime_ns=seconds * 10**9 + nanoseconds)
         elif kind == _SYMLINK:
             changes[path] = Entry("symlink", target=next(names))
         else:

@@ -7,6 +7,10 @@ class FilesError(Exception):
     """A tree cannot be scanned, stored or restored. The message is meant for the user."""
 
 
+class ChangedError(FilesError):
+    """A concurrent write got in the way. Another scan and save, or another restore, may succeed."""
+
+
 class TooLargeError(FilesError):
     """A tree exceeds a limit. The message has no final period, so that a remedy can follow."""
 

@@ -1,81 +1,76 @@
-"""Matches paths against patterns in the syntax of .gitignore, without negation."""
+"""Matches paths against the lines of a .gitignore file."""
 
 from __future__ import annotations
 
-import fnmatch
+import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from typing import Any, Final
 
+import pathspec
+import regex
+
+from coord.client.files import git
 from coord.client.files.errors import FilesError
 
-_Matcher = Callable[[str], object]
+_SYNTAX: Final = "gitwildmatch" if pathspec.__version__.startswith("0.") else "gitignore"
+_TIMEOUT_S: Final = 5
 
 
 class Ignore:
-    """A list of patterns. It matches a path itself, not the paths below a matching directory."""
+    """A list of patterns, of which the last one that matches decides."""
 
     def __init__(self, patterns: Sequence[str]) -> None:
-        names: dict[bool, list[str]] = {False: [], True: []}
-        self._anchored: list[tuple[list[_Matcher | None], bool]] = []
-        for pattern in patterns:
-            _check(pattern)
-            only_directories = pattern.endswith("/")
-            if "/" in pattern.rstrip("/"):
-                parts = [part for part in pattern.split("/") if part not in ("", ".")]
-                if parts[-1] == "**":  # everything inside, but not the directory itself
-                    parts.append("*")
-                matchers = [None if part == "**" else _any_of([part]) for part in parts]
-                self._anchored.append((matchers, only_directories))
-            else:
-                names[only_directories].append(pattern.rstrip("/"))
-        self._file_name = _any_of(names[False])
-        self._directory_name = _any_of(names[False] + names[True])
-
-    def matches(self, path: str, is_directory: bool) -> bool:
-        """Return whether a pattern matches a path that is relative to the root."""
-        if (self._directory_name if is_directory else self._file_name)(path.rpartition("/")[2]):
-            return True
-        return any(
-            _matches_parts(matchers, path.split("/"))
-            for matchers, only_directories in self._anchored
-            if is_directory or not only_directories
+        self._lines = [_trimmed(line) for text in patterns for line in text.split("\n")]
+        names, paths = [], []
+        for number, line in reversed([*enumerate(self._lines)]):
+            with contextlib.suppress(ValueError, regex.error):  # Git skips invalid lines too.
+                if not line.startswith("#"):
+                    expression = f"{_translate(line.removeprefix('!'))}(?P<_{number}>)"
+                    if "/" in line.rstrip("/"):
+                        paths.append(expression)
+                    else:
+                        names.append(expression)
+        self._names, self._paths = (
+            regex.compile("|".join(each) or "(?!)", regex.DOTALL) for each in (names, paths)
         )
 
-
-def _check(pattern: str) -> None:
-    if pattern.startswith("!"):
-        raise FilesError(
-            f"the ignore pattern {pattern!r} is a negation, which is not supported: list only "
-            "what to ignore, or write '\\!' for a name that starts with '!'"
-        )
-    parts = set(pattern.split("/"))
-    if ".." in parts or parts <= {"", "."}:
-        raise FilesError(
-            f"the ignore pattern {pattern!r} matches nothing inside the directory: use a name "
-            "such as '*.log', or a relative path such as 'build/cache'"
-        )
-
-
-def _any_of(globs: list[str]) -> _Matcher:
-    expressions = [fnmatch.translate(re.sub(r"\\(.)|\[\^", _for_fnmatch, glob)) for glob in globs]
-    return re.compile("|".join(expressions) or "(?!)").match
-
-
-def _for_fnmatch(found: re.Match[str]) -> str:
-    """Rewrite an escaped character, or the start of a negated set, in fnmatch's syntax."""
-    if found[1] is None:
-        return "[!"
-    return f"[{found[1]}]" if found[1] in "*?[" else found[1]
-
-
-def _matches_parts(matchers: list[_Matcher | None], parts: list[str]) -> bool:
-    """Match one part with each matcher. None stands for `**`, which matches any number of parts."""
-    positions = {0}
-    for matcher in matchers:
-        if matcher is None:
-            positions = set(range(min(positions), len(parts) + 1))
-        else:
-            positions = {at + 1 for at in positions if at < len(parts) and matcher(parts[at])}
-        if not positions:
+    def matches(self, path: str, is_directory: bool, is_parent_ignored: bool = False) -> bool:
+        """Return whether a path that is relative to the root is ignored."""
+        name, end = path.rpartition("/")[2], "/\0d" if is_directory else "/\0f"
+        if git.is_inside(path):
             return False
-    return len(parts) in positions
+        try:
+            by_name = self._names.match(name + end, timeout=_TIMEOUT_S)
+            by_path = self._paths.match(path + end, timeout=_TIMEOUT_S)
+        except TimeoutError:
+            raise FilesError(
+                f"matching {path!r} against `ignore` timed out: use fewer '*' in one pattern"
+            ) from None
+        numbers = [int(one.lastgroup[1:]) for one in (by_name, by_path) if one and one.lastgroup]
+        line = self._lines[max(numbers)] if numbers else "!"
+        if name == ".git":  # Only its own name excludes a repository: `.*` does not.
+            return not line.startswith("!") and name in line.split("/")
+        return is_parent_ignored or not line.startswith("!")
+
+
+def _trimmed(line: str) -> str:
+    """Remove a byte order mark, a carriage return, and trailing spaces that are not escaped."""
+    return re.sub(r"(\\.)| +$", r"\1", line.removeprefix("\ufeff").removesuffix("\r"))
+
+
+def _translate(pattern: str) -> str:
+    """Return a regular expression, or raise if the pattern is invalid.
+
+    pathspec also matches everything below a match, so `!src` would include `src/a.log` again. To
+    prevent that, patterns and paths get a last component that no file can have: NUL and a kind."""
+    parts = [part for part in pattern.split("/") if part not in ("", ".")]
+    if parts[-1:] == ["**"]:  # everything inside, but not the directory itself
+        parts.append("*")
+    glob = "/".join(["", *parts, "\0d" if pattern.endswith("/") else "\0?"])
+    # Classes such as [:digit:] are hidden from pathspec, which does not know them.
+    syntax: Any = pathspec.lookup_pattern(_SYNTAX)
+    text, _ = syntax.pattern_to_regex(re.sub(r"\[:(\w+):\]", "\0\\1\0", glob))
+    text = re.sub("\0(\\w+)\0", r"[:\1:]", text)
+    text = re.sub(r"\[\^(?!/)", "(?!/)[^", text)  # A negated set never matches a slash.
+    return str(regex.compile(text).pattern)

@@ -21,6 +21,7 @@ from coord.client.files.tree import (
     Layer,
     Piece,
     Tree,
+    is_same,
 )
 
 
@@ -144,7 +145,11 @@ async def store_tree(
 def _draft(base: Tree, changes: Changes) -> Tree:
     """Return the new tree before anything is stored, or raise if it is not valid."""
     draft = base.changed((), changes)
-    replaced = (base.entries[path] for path in changes if path in base.entries)
+    replaced = (
+        base.entries[path]
+        for path, entry in changes.items()
+        if path in base.entries and not is_same(entry, base.entries[path])
+    )
     may_orphan = any(entry.kind == "directory" for entry in replaced)
     paths = draft.entries if may_orphan else [path for path in changes if changes[path]]
     if problem := _problem(draft.entries, paths):

@@ -8,13 +8,14 @@ import os
 import stat
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from coord.client.files import git
 from coord.client.files.disk import GONE, Disk
 from coord.client.files.encoding import decompress
-from coord.client.files.errors import FilesError
+from coord.client.files.errors import ChangedError, FilesError
 from coord.client.files.ignore import Ignore
 from coord.client.files.jobs import Job
 from coord.client.files.packs import extract
@@ -58,6 +59,7 @@ class Restore:
         folders = {path for path, entry in entries.items() if entry.kind == "directory"}
         walk = Walk(disk, ignore, entries.keys() | previous.entries.keys(), only=folders)
         yield from walk.run({})
+        yield from walk.add_git_files()
         found = walk.found()
         similar = {p: s for p, s in found.items() if _may_match(entries.get(p), s)}
         yield from self._index.refresh(disk, similar, strict=False)
@@ -146,14 +148,36 @@ class Restore:
         os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))
         self._written[path] = signature_of(os.fstat(fd))
 
-    def finish(self) -> Job[None]:
-        """Set the modes of directories, children first, and record the written files."""
+    def _refresh_git(self) -> Job[None]:
+        """Update git's indexes. Each counts as the stored one until git replaces it."""
+        for prefix, path, index in git.indexes(self._disk, self._entries):
+            is_stored = path in self._entries
+            if is_stored and (yield from git.refresh(self._disk, prefix, index, self._entries)):
+                with _naming(path):
+                    yield from self._disk.remove(path)
+                    with open(self._disk.open(path, _CREATE), "wb") as file:
+                        file.write(index.encode())
+                        file.flush()
+                        self._complete(path, file.fileno())
+                signature = self._written.pop(path)
+                self._index.record(path, self._entries[path], signature, signature[CTIME] + 1)
+
+    def finish(self, rewrite: Callable[[set[str]], set[str]] | None) -> Job[None]:
+        """Set the modes and times of directories, children first, and record the written files."""
+        for path in rewrite(self.marked) if rewrite and self.marked else ():
+            self._written.pop(path, None)
+            self._index.discard(path)
+        yield from self._refresh_git()
         folders = [path for path, entry in self._entries.items() if entry.kind == "directory"]
         for path in sorted(folders, reverse=True):
             with _naming(path):
                 fd = self._disk.directory(path)
-                if os.fstat(fd).st_mode & MODE_BITS != self._entries[path].mode:
-                    os.fchmod(fd, self._entries[path].mode)
+                status, entry = os.fstat(fd), self._entries[path]
+                if entry.mtime_ns not in (0, status.st_mtime_ns):  # Older trees have no time.
+                    with contextlib.suppress(PermissionError):  # It belongs to another user.
+                        os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))
+                if status.st_mode & MODE_BITS != entry.mode:
+                    os.fchmod(fd, entry.mode)
             yield
         # The index trusts a signature only after the clock has moved on. Waiting for one tick
         # is cheaper than reading the newest files again.
@@ -181,13 +205,13 @@ def _naming(path: str) -> Iterator[None]:
         yield
     except OSError as error:
         if error.errno in _BAD_NAME:
-            raise FilesError(
+            raise (ChangedError if error.errno == errno.EEXIST else FilesError)(
                 f"cannot restore {path!r}: {error.strerror}. This file system rejects the name, "
                 "or treats it as equal to another one. Use a file system like the one that the "
-                "files came from"
+                "files came from, and stop any process that creates the same path"
             ) from error
-        if error.errno in GONE:
-            raise FilesError(
+        if error.errno in (*GONE, errno.ENOTEMPTY):
+            raise ChangedError(
                 f"cannot restore {path!r}: it or its folder was replaced during the restore. "
                 "Stop the process that writes to the directory"
             ) from error

@@ -9,9 +9,10 @@ from typing import NamedTuple
 
 from coord.client.files import jobs
 from coord.client.files.disk import GONE, Disk
-from coord.client.files.errors import FilesError
+from coord.client.files.errors import ChangedError
 from coord.client.files.packs import BATCH_BYTES, Contents
 from coord.client.files.scanning import unreadable
+from coord.client.files.spool import Spool
 from coord.client.files.tree import PIECE_BYTES, Changes, Entry, Piece, Tree
 
 
@@ -46,24 +47,27 @@ def reuse_stored(base: Tree, changes: Changes) -> tuple[Changes, deque[Missing]]
     return located, deque(missing.values())
 
 
-async def read_missing(disk: Disk, missing: deque[Missing]) -> Contents:
+async def read_missing(disk: Disk, missing: deque[Missing], spool: Spool | None) -> Contents:
     """Yield the missing pieces with their data, which must be what the scan saw."""
     while missing:
-        for content in await jobs.run(_read_batch(disk, missing)):
+        for content in await jobs.run(_read_batch(disk, missing, spool)):
             yield content
 
 
-def _read_batch(disk: Disk, missing: deque[Missing]) -> jobs.Job[list[tuple[Piece, bytes]]]:
+def _read_batch(
+    disk: Disk, missing: deque[Missing], spool: Spool | None
+) -> jobs.Job[list[tuple[Piece, bytes]]]:
     batch, size = [], 0
     while missing and size < BATCH_BYTES:
         path, entry, number = missing.popleft()
         piece = entry.pieces[number]
         try:
-            with disk.reading(path) as (fd, status):
-                data = os.pread(fd, piece.size, number * PIECE_BYTES)
+            if not (spool and (data := spool.get(piece))):
+                with disk.reading(path) as (fd, _):
+                    data = os.pread(fd, piece.size, number * PIECE_BYTES)
         except OSError as error:
             raise (_changed(path) if error.errno in GONE else unreadable(path, error)) from error
-        if status.st_size != entry.size or hashlib.sha256(data).digest() != piece.digest:
+        if hashlib.sha256(data).digest() != piece.digest:
             raise _changed(path)
         batch.append((piece, data))
         size += piece.size
@@ -71,8 +75,8 @@ def _read_batch(disk: Disk, missing: deque[Missing]) -> jobs.Job[list[tuple[Piec
     return batch
 
 
-def _changed(path: str) -> FilesError:
-    return FilesError(
+def _changed(path: str) -> ChangedError:
+    return ChangedError(
         f"{path!r} changed while it was being saved. Wait for the process or thread that writes "
         "it before the step returns, or ignore the file"
     )

@@ -20,7 +20,7 @@ import pytest
 from coord.client.files import jobs, packs, scanning
 from coord.client.files.directory import Directory, Limits, remove_tree
 from coord.client.files.disk import Disk
-from coord.client.files.errors import FilesError, TooLargeError
+from coord.client.files.errors import ChangedError, FilesError, TooLargeError
 from coord.client.files.ignore import Ignore
 from coord.client.files.manifests import load_tree, read_file
 from coord.client.files.tree import EMPTY, PIECE_BYTES, is_same
@@ -150,12 +150,6 @@ def test_patterns_match_as_in_git(pattern, matching, others) -> None:
     assert matched == matching.split()
 
 
-@pytest.mark.parametrize("pattern", ["!keep", "", "/", "../x"])
-def test_an_unsupported_pattern_is_rejected(pattern) -> None:
-    with pytest.raises(FilesError, match=f"ignore pattern '{pattern}'"):
-        Ignore([pattern])
-
-
 async def test_ignored_paths_are_left_alone_and_tracked_ones_stay_tracked(new, blobs) -> None:
     tree = await saved(new({"cache/kept": b"1", "a.log": b"2"}), blobs)
     files = {"cache/new": b"3", "b.log": b"4", "a.log/x": b"5", "gone/c.log": b"6"}
@@ -201,19 +195,19 @@ async def test_a_tree_above_the_limits_is_not_restored(new, blobs) -> None:
     await new(max_bytes=3, max_files=2).restore(blobs, tree)
 
 
-@pytest.mark.parametrize("change", ["edit", "append", "remove", "fifo", "link"])
+@pytest.mark.parametrize("change", ["edit", "shrink", "remove", "fifo", "link"])
 async def test_a_file_that_changes_after_the_scan_is_not_saved(new, blobs, change) -> None:
     here, outside = new({"d/a": b"old"}), new({"a": b"old"})
     changes, path = await here.scan(), here.root / "d/a"
     path.unlink()
-    if change in ("edit", "append"):
-        path.write_bytes(b"new" if change == "edit" else b"older")
+    if change in ("edit", "shrink"):
+        path.write_bytes(b"new" if change == "edit" else b"ol")
     elif change == "fifo":
         os.mkfifo(path)
     elif change == "link":
         path.parent.rmdir()
         path.parent.symlink_to(outside.root)
-    with pytest.raises(FilesError, match="'d/a' changed while"):
+    with pytest.raises(ChangedError, match="'d/a' changed while"):
         await here.save(blobs, changes)
     assert (here.tree, blobs.puts) == (EMPTY, [])
 
