@@ -79,6 +79,8 @@ class DeadlockError(LockNotAcquiredError, PermanentError):
 class _LockBlock:
     """One block. `on_loop` is given in threads, where its coroutines block and never yield."""
 
+    _survives_restore = False  # see coord.v1.EnterLockRequest
+
     def __init__(
         self,
         run: Run,
@@ -155,7 +157,12 @@ class _LockBlock:
             self._locks.report(has_locks=True)
             try:
                 entry = await enter_lock(
-                    core, call, name, shared=self._shared, wait_ms=self._wait_ms
+                    core,
+                    call,
+                    name,
+                    shared=self._shared,
+                    wait_ms=self._wait_ms,
+                    survives_restore=self._survives_restore,
                 )
             except InvalidArgumentError as error:
                 raise PermanentError(f"lock {name!r} cannot be requested: {error}") from None
@@ -235,3 +242,9 @@ def _refuse(answer: dict[str, Any]) -> None:
     if answer["refused"] == "deadlock":
         raise DeadlockError(answer["message"], "DEADLOCK")
     raise not_acquired(answer["message"])
+
+
+class WorkspaceLock(_LockBlock):
+    """The lock of a named workspace, which a backup restores together with its files."""
+
+    _survives_restore = True

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, TaskRestarting
 from agentnode.handler.child_handles import blocking
-from agentnode.handler.locks import AsyncLockBlock
+from agentnode.handler.locks import WorkspaceLock
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.dry_run import DryRun
 from agentnode.replay.lease_paths import WorkspacePath
@@ -70,7 +70,7 @@ class _Block:
         self._run, self._on_loop, self._setup = run, on_loop, setup
         self._name, self._named = name or "", None if name is None else NamedFiles(run, name)
         self._ignore = _patterns(ignore)
-        self._lock: AsyncLockBlock | None = None
+        self._lock: WorkspaceLock | None = None
         self._workspace: Workspace | None = None
         self._is_entered = False
         self._around: tuple[Opened, ...] = ()
@@ -86,7 +86,7 @@ class _Block:
             self._workspace = Files.of(run).workspace(self._name, self._ignore, self._setup)
         loaded = ""
         if self._named is not None:
-            self._lock = AsyncLockBlock(run, self._named.lock, False, None, None, self._on_loop)
+            self._lock = WorkspaceLock(run, self._named.lock, False, None, None, self._on_loop)
             with self._named.naming_permissions():
                 await self._lock._enter()
             try:

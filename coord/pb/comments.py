@@ -296,6 +296,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.DrainWorkerRequest.draining": "False resumes assignments.",
     "coord.v1.EmitItem.chunks": "In ascending order. Chunks that the leader already has are ignored. An item without chunks reports that there has been no output so far.",
     "coord.v1.EmitRequest.term": "The last term that the worker received in a ServerMessage. A leader in another term accepts nothing, and the worker resends everything when it learns of that term. In a unary call, 0 = the current term.",
+    "coord.v1.EnterLockRequest.survives_restore": "The lock protects only data in the cluster, such as a named workspace. A backup has both, so the block keeps the lock after a restore, with a new token. Ignored below feature level 12.",
     "coord.v1.EnterLockRequest.wait_ms": "Absent = wait indefinitely; 0 = do not wait.",
     "coord.v1.Erasable.adapter": "For \"threads\": the adapter, and the prefix of its keys.",
     "coord.v1.Erasable.differs": "It has another value for one of the labels.",

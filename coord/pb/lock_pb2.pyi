@@ -318,18 +318,20 @@ class ExplainLockResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., cycle: _Optional[_Iterable[_Union[WaitLink, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
 
 class EnterLockRequest(_message.Message):
-    __slots__ = ("header", "call", "name", "shared", "wait_ms")
+    __slots__ = ("header", "call", "name", "shared", "wait_ms", "survives_restore")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SHARED_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    SURVIVES_RESTORE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     call: _journal_pb2.JournalCall
     name: str
     shared: bool
     wait_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., shared: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    survives_restore: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., shared: bool = ..., wait_ms: _Optional[int] = ..., survives_restore: bool = ...) -> None: ...
 
 class EnterLockResponse(_message.Message):
     __slots__ = ("header", "recorded")

@@ -11,13 +11,24 @@ from coord.pb.common_pb2 import RequestHeader
 
 
 async def enter_lock(
-    core: ClientContext, call: JournalCall, name: str, *, shared: bool, wait_ms: int | None
+    core: ClientContext,
+    call: JournalCall,
+    name: str,
+    *,
+    shared: bool,
+    wait_ms: int | None,
+    survives_restore: bool = False,
 ) -> JournalEntry:
     """Request a lock, and return the entry that begins the block."""
 
     def build(header: RequestHeader) -> pb.EnterLockRequest:
         return pb.EnterLockRequest(
-            header=header, call=call_message(call), name=name, shared=shared, wait_ms=wait_ms
+            header=header,
+            call=call_message(call),
+            name=name,
+            shared=shared,
+            wait_ms=wait_ms,
+            survives_restore=survives_restore,
         )
 
     return await recorded_entry(core, call, (await core.write(ENTER_LOCK, build, None)).recorded)

@@ -17,6 +17,7 @@ from coord.core.base.table import GivenRow, Row, Table
 
 RUN_LOCKS_LEVEL: Final = 11
 STOPPING_LEVEL: Final = 12
+SURVIVING_LEVEL: Final = 12
 LOCK_SIGNAL: Final = "$lock:"
 """Followed by the number of a block, this signal says how its wait has ended. The entry of the
 block's request has the same name in its `signal` field."""
@@ -45,6 +46,7 @@ class Block:
     wait_ms: int | None
     stage: int = int(Stage.WAITING)
     token: int = 0
+    survives_restore: bool = False  # see coord.v1.EnterLockRequest
 
 
 class Latest(NamedTuple):
@@ -177,7 +179,8 @@ class Blocks:
 
 
 def _encode(at: BlockId, b: Block) -> Row:
-    return (*at, name_row(b.name), b.shared, b.wait_ms, b.stage, b.token)
+    row = (*at, name_row(b.name), b.shared, b.wait_ms, b.stage, b.token)
+    return (*row, True) if b.survives_restore else row
 
 
 def _decode(row: GivenRow) -> tuple[BlockId, Block]:

@@ -129,17 +129,22 @@ def tokens_of(tables: LockTables, serial: int) -> dict[int, int]:
 
 def end_restored_blocks(ctx: Context, tables: LockTables, first_revision: int) -> bool:
     """End the blocks that had their locks before a restore, because the lost history may include
-    other holders. Return False if the budget of this entry has not been enough."""
+    other holders. Those that survive a restore get a new token instead. Return False if the budget
+    of this entry has not been enough."""
     by_token = tables.blocks.by_token
     while len(by_token) and by_token.first()[0] < first_revision:
         if not ctx.expiries_left:
             return False
         ctx.expiries_left -= 1
         at = by_token.first()[1]
-        if tables.blocks.rows[at].stage == _ENTERED:
+        block = tables.blocks.rows[at]
+        survives = block.survives_restore and tables.blocks.is_intact(block)
+        if block.stage == _ENTERED and not survives:
             end_block(ctx, tables, at)
-        elif (lock := held_by_block(tables, at, tables.blocks.rows[at])) is not None:
-            regrant(ctx, tables, lock)  # its task has read nothing yet
+        elif (lock := held_by_block(tables, at, block)) is not None:
+            regrant(ctx, tables, lock)  # its task has read nothing that may be outdated
+        elif block.stage == _ENTERED:  # a retry of its task can still get the lock back
+            tables.blocks.set_token(at, ctx.next_revision())
         else:
             tables.blocks.set_token(at, 0)
     return True

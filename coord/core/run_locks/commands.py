@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sized
+from dataclasses import field
 from typing import Final
 
 from coord.common.records import dataclass
@@ -14,7 +15,7 @@ from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_duration, check_range, invalid, validate_name
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.domain import Chore, CommandSpec, Domain, Follow, always, under_way
+from coord.core.domain import Chore, CommandSpec, Domain, Follow, Trim, always, under_way
 from coord.core.journal.calls import (
     JournalCall,
     Recorded,
@@ -26,7 +27,7 @@ from coord.core.journal.calls import (
 from coord.core.journal.lock_entries import exit_detail
 from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import ENTRY_US
-from coord.core.locks.blocks import LOCK_SIGNAL, Block, Stage
+from coord.core.locks.blocks import LOCK_SIGNAL, SURVIVING_LEVEL, Block, Stage
 from coord.core.locks.of_runs import contender_of, end_block, is_free
 from coord.core.locks.state import waiter_count
 from coord.core.locks.transitions import enter_queue, grant, settle_lock
@@ -53,6 +54,11 @@ class EnterLock:
     shared: bool
     wait_ms: int | None
     call: JournalCall
+    survives_restore: bool = field(default=False, hash=False)
+
+
+def _without_survival(command: EnterLock) -> None:
+    command.survives_restore = False
 
 
 def _name(command: EnterLock) -> str:
@@ -87,6 +93,7 @@ def _enter(ctx: Context, tables: RunLockTables, command: EnterLock) -> Rejected 
     if is_hedged(tables.tasks, task):
         return invalid("hedged", _HEDGED)
     block = Block(ctx.name(command.name), command.shared, command.wait_ms)
+    block.survives_restore = command.survives_restore
     if (refused := _check_limits(ctx, tables, task, block)) is not None:
         return refused
     at = task.serial, ctx.next_revision()
@@ -127,6 +134,7 @@ ENTER: Final = CommandSpec(
     cost=_cost,
     grows=always,
     continues=under_way,
+    trims=(Trim(SURVIVING_LEVEL, _without_survival, optional=True),),
 )
 
 

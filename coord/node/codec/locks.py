@@ -127,7 +127,8 @@ def _call(m: lock_pb2.EnterLockRequest | lock_pb2.ExitLockRequest) -> JournalCal
 
 
 def _enter(m: lock_pb2.EnterLockRequest) -> EnterLock:
-    return EnterLock(m.name, m.shared, m.wait_ms if m.HasField("wait_ms") else None, _call(m))
+    wait_ms = m.wait_ms if m.HasField("wait_ms") else None
+    return EnterLock(m.name, m.shared, wait_ms, _call(m), m.survives_restore)
 
 
 def _entered(command: EnterLock, reply: Recorded, lookup: Lookup) -> Message:
