@@ -47,12 +47,16 @@ async def test_a_lease_without_keys_belongs_to_its_user(users: Neighbors) -> Non
 
 async def test_a_named_blob_needs_a_role_in_its_namespace(users: Neighbors) -> None:
     bob = await users.user("bob", "write key", namespace="team")
+    await users.admin.auth.put_user("bob", ["bob@team"])
+    await bob.blobs.put("team/b", b"x")
     for roles in (["bob"], ["bob", "reader@team"]):
         await users.admin.auth.put_user("bob", roles)
         with pytest.raises(PermissionDeniedError, match="blobs in namespace 'team'"):
             await bob.blobs.put("b", b"x")
+        with pytest.raises(PermissionDeniedError, match="blobs in namespace 'team'"):
+            await bob.blobs.delete("team/b")
     await users.admin.auth.put_user("bob", ["bob@team"])
-    await bob.blobs.put("team/b", b"x")
+    assert await bob.blobs.delete("team/b")
 
 
 async def test_a_new_author_cannot_cancel_the_previous_run(users: Neighbors) -> None:

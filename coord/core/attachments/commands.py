@@ -44,6 +44,7 @@ from coord.core.workflows.operations.common import span_of_workflow, workflow_he
 from coord.core.workflows.state.records import TERMINAL
 
 _HASHED_BYTES_A_US: Final = 400
+_ISOLATED_DELETE_LEVEL: Final = 12
 
 
 @dataclass(slots=True)
@@ -320,6 +321,14 @@ def _is_owned(command: DeleteBlob) -> bool:
     return bool(command.task_id or command.workflow_id)
 
 
+def _may_delete_in_namespace(
+    state: State, caller: Caller, namespace: str, command: DeleteBlob
+) -> Rejected | None:
+    if not command.name or state.level < _ISOLATED_DELETE_LEVEL or caller.writes_in(namespace):
+        return None
+    return foreign_namespace(namespace, caller.user)
+
+
 DELETE: Final = CommandSpec(
     DeleteBlob,
     _delete,
@@ -332,6 +341,7 @@ DELETE: Final = CommandSpec(
         ),
         _delete_subject,
         audited=_is_owned,
+        rule=_may_delete_in_namespace,
     ),
     validate=_validate_delete,
 )

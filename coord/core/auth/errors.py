@@ -141,7 +141,7 @@ def _foreign_lease(values: Values) -> str:
 def _foreign_namespace(values: Values) -> str:
     where = f"namespace {values['namespace']!a}" if values["namespace"] else "the default namespace"
     return (
-        f"user {values['user']!a} may not store blobs in {where}: select your own with "
+        f"user {values['user']!a} may not change blobs in {where}: select your own with "
         "--namespace, or ask an administrator for a role there that allows more than reading"
     )
 

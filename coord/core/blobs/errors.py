@@ -48,7 +48,7 @@ def workflow_runs(workflow_id: str) -> Rejected:
 
 
 def foreign_namespace(namespace: str, user: str) -> Rejected:
-    """Rights on keys apply in every namespace, but a blob counts against the quota of one."""
+    """Rights on keys apply in every namespace, but a blob belongs to one."""
     facts = (("namespace", namespace), ("of", "foreign_namespace"), ("user", user))
     return refuse(Reason.PERMISSION_DENIED, *facts)
 
