@@ -861,9 +861,14 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.ENTER_LOCK: (
         lock_pb2.EnterLockRequest(
-            header=HEADER, call=_MAIL_CALL._asdict(), name="l", shared=True, wait_ms=5
+            header=HEADER,
+            call=_MAIL_CALL._asdict(),
+            name="l",
+            shared=True,
+            wait_ms=5,
+            survives_restore=True,
         ),
-        EnterLock("l", True, 5, _MAIL_CALL),
+        EnterLock("l", True, 5, _MAIL_CALL, True),
     ),
     K.EXIT_LOCK: (
         lock_pb2.ExitLockRequest(header=HEADER, call=_MAIL_CALL._asdict(), block=7),
