@@ -124,7 +124,7 @@ class Application:
         await asyncio.gather(*(command.kill() for command in self._commands.values()))
 
     def _start(self, name: str, command: str) -> UserCommand:
-        environment = {**self._cluster.workers.environment(), **self._variables}
+        environment = {**self._cluster.workers.environment(name), **self._variables}
         self._commands[name] = UserCommand(command, self._log(name), environment)
         return self._commands[name]
 

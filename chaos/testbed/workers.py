@@ -56,9 +56,10 @@ class Workers:
     def names(self) -> list[str]:
         return list(self._workers)
 
-    def environment(self) -> dict[str, str]:
+    def environment(self, name: str) -> dict[str, str]:
         """Return the environment in which a user's command reaches this cluster and no other."""
         found = node_environment(os.environ)
+        found["AGENTNODE_WORKSPACE_DIR"] = str(self.disk(name))  # a check may run handlers too
         addresses = map(self._network.client_address, self._network.node_ids)
         found["COORD_ENDPOINTS"] = ",".join(addresses)
         if self.credentials_file is not None:
@@ -70,8 +71,7 @@ class Workers:
     def add(self, command: str, variables: Mapping[str, str] | None = None) -> str:
         """Start a worker with these additional environment variables, and return its name."""
         name = f"worker-{len(self._workers) + 1}"
-        own = {"CHAOS_WORKER": name, "AGENTNODE_WORKSPACE_DIR": str(self.disk(name))}
-        environment = {**self.environment(), **own, **(variables or {})}
+        environment = {**self.environment(name), "CHAOS_WORKER": name, **(variables or {})}
         process = UserCommand(command, self.log_path(name), environment)
         self._workers[name] = _Worker(command, environment, process)
         return name
