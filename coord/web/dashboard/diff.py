@@ -20,10 +20,12 @@ _JSON_TOKEN: Final = re.compile(
 
 
 class Row(NamedTuple):
-    """A line that is the `same`, was `removed` or `added`, or a `gap` that stands for others."""
+    """A line that is the `same`, was `removed` or `added`, or a `gap` that stands for others. A
+    unified diff also has the kinds `path`, `hunk` and `text`."""
 
     kind: str
     text: str
+    is_private: bool = False
 
 
 def diff(old: bytes | None, new: bytes | None) -> list[Row]:
@@ -37,7 +39,7 @@ def diff(old: bytes | None, new: bytes | None) -> list[Row]:
         indented = [_json_lines(one) for one in values]
         if len(indented) == 1 or indented[0] != indented[1]:
             split = _json_lines
-    return _bounded(_rows([] if old is None else split(old), [] if new is None else split(new)))
+    return bounded(_rows([] if old is None else split(old), [] if new is None else split(new)))
 
 
 def text_diff(old: bytes, new: bytes) -> list[Row] | None:
@@ -45,18 +47,19 @@ def text_diff(old: bytes, new: bytes) -> list[Row] | None:
     if not (_is_text(old) and _is_text(new)):
         return None
     before, after = (_text_lines(one.removesuffix(b"\n")) if one else [] for one in (old, new))
-    rows = _bounded(_rows(before, after))
+    rows = bounded(_rows(before, after))
     if old and new and old.endswith(b"\n") != (has_end := new.endswith(b"\n")):
         rows.append(Row("gap", f"The final line break was {'added' if has_end else 'removed'}."))
     return rows
 
 
-def _bounded(every_row: Iterator[Row]) -> list[Row]:
+def bounded(every_row: Iterator[Row], max_rows: int = _MAX_ROWS) -> list[Row]:
+    """Return as many rows as a page can show, and a gap in place of the rest."""
     rows, left = list[Row](), _MAX_CHARS
     for row in every_row:
-        rows.append(Row(row.kind, row.text[:left]))
+        rows.append(row._replace(text=row.text[:left]))
         left -= len(row.text)
-        if left <= 0 or len(rows) == _MAX_ROWS:
+        if left <= 0 or len(rows) == max_rows:
             return [*rows, Row("gap", "The rest is too long to show.")]
     return rows
 

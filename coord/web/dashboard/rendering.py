@@ -18,6 +18,7 @@ from coord.common.escapes import escape_text
 from coord.common.pointers import TOO_LARGE_TO_SHOW
 from coord.web.dashboard import formats
 from coord.web.dashboard.cookies import Cookies
+from coord.web.dashboard.patches import with_diffs
 from coord.web.dashboard.visit import Visit
 
 HEADERS: Final = {
@@ -79,6 +80,7 @@ def _environment() -> jinja2.Environment:
         auto_reload=False,
     )
     environment.filters.update({name: getattr(formats, name) for name in _FILTERS.split()})
+    environment.filters["with_diffs"] = with_diffs
     return environment
 
 

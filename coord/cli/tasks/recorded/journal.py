@@ -27,6 +27,7 @@ from coord.client.journal_types import (
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.inputs import StepInput, StepInputs
 from coord.client.runs.locks import lock_entry
+from coord.client.runs.restores import RESTORE_NAME, restore_ms
 from coord.client.runs.tries import failed_try, try_in
 from coord.common.terminal.text import gist
 
@@ -113,6 +114,7 @@ def _without_commits(rows: Sequence[_Row], entries: Sequence[JournalEntry]) -> l
 
 def entry_json(entry: JournalEntry, given: StepInput | None = None) -> dict[str, Any]:
     kind, state = _words(entry)
+    duration_ms = entry.duration_ms or restore_ms(entry)
     return {
         "number": entry.number,
         "kind": kind,
@@ -124,17 +126,18 @@ def entry_json(entry: JournalEntry, given: StepInput | None = None) -> dict[str,
         "worker": entry.worker,
         "fencing_token": entry.fencing_token,
         "written_unix_ms": entry.written_unix_ms,
-        **({"duration_ms": entry.duration_ms} if entry.duration_ms else {}),
+        **({"duration_ms": duration_ms} if duration_ms else {}),
         **({} if given is None else {"input": given.value, "input_problem": given.problem}),
     }
 
 
 def entry_row(entry: JournalEntry, given: StepInput | None = None) -> _Row:
     words, outcome = _described(entry)
+    key = RESTORE_NAME if restore_ms(entry) else entry.key
     return (
         entry.number,
         *words,
-        f"{tried.label} (try {tried.number})" if (tried := try_in(entry)) else entry.key,
+        f"{tried.label} (try {tried.number})" if (tried := try_in(entry)) else key,
         _signal(entry),
         entry.attempt,
         entry.worker,
@@ -159,6 +162,8 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     if entry.stored_key.startswith(PARKED_KEY):
         with contextlib.suppress(ValueError, LookupError, TypeError):
             return _words(entry), str(json.loads(entry.outcome)["reason"])
+    if took_ms := restore_ms(entry):
+        return _words(entry), f"took {took_ms:,} ms"
     if lock := lock_entry(entry):
         return _words(entry), lock.text
     if failed := failed_try(entry):

@@ -10,6 +10,7 @@ from starlette.responses import Response
 from coord.client import NotFoundError, TaskApproval
 from coord.client.tasks.approvals import BYTES_MARK, stored_content
 from coord.common.pointers import MAX_INLINE_BYTES
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -23,11 +24,13 @@ _MAX_PROSE_BYTES: Final = 200_000
 async def task_approval(visit: Visit) -> dict[str, object]:
     pending = await _pending(visit)
     entry = await stored_content(visit.client.journal, pending, omit_large=True)
+    task = await optional(visit.client.tasks.get(pending.task_id, omit_payload=True))
     data = entry.outcome
     is_prose = data.startswith(b'"') and entry.outcome_bytes <= _MAX_PROSE_BYTES
     return {
         "title": f"{pending.task_id}: {pending.name}",
         "pending": pending,
+        "labels": task.labels if task else {},
         "shown": json.loads(data) if is_prose else data.removeprefix(BYTES_MARK),
         "omitted_bytes": entry.outcome_bytes if entry.outcome_bytes > MAX_INLINE_BYTES else 0,
     }

@@ -25,6 +25,7 @@ from coord.web.dashboard.story.steps import Step, verdict_of
 from coord.web.dashboard.visit import Visit
 
 _NOT_RECORDED: Final = "Not recorded. Agent(record_inputs=True) records the arguments of steps."
+_RESTORED: Final = "The worker wrote the stored files to its disk, and ran setup if there is one."
 _SHOWN_CALLS: Final = 10
 _TITLES: Final = {"model": "Reply", "approval": "Request", "message": "Message", "signal": "Value"}
 
@@ -48,6 +49,8 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
     entry = await optional(read_entry(visit.client, task, step.entry.number))
     if entry is None or entry.stored_key != step.entry.stored_key:
         return None
+    if step.kind == "restore":
+        return Chosen(task, step, [("Outcome", _RESTORED, "")])
     chosen = Chosen(task, step, calls=[facts_of(call) for call in step.calls[:_SHOWN_CALLS]])
     if len(step.calls) > _SHOWN_CALLS:
         chosen.calls.append([f"and {len(step.calls) - _SHOWN_CALLS:,} more"])

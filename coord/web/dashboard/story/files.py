@@ -26,6 +26,7 @@ from coord.client.runs.entries import call_name
 from coord.common.escapes import escape_line
 from coord.web.dashboard import formats
 from coord.web.dashboard.diff import Row, text_diff
+from coord.web.dashboard.patches import has_private_name
 from coord.web.dashboard.recorded import if_available
 from coord.web.dashboard.story.records import TaskRecord, read_entries
 from coord.web.dashboard.story.steps import Step
@@ -33,6 +34,7 @@ from coord.web.dashboard.visit import Visit
 
 _LISTED_FILES: Final = 100
 _OPEN_FILES: Final = 3  # the others show their lines when they are selected
+_LISTED_LAST: Final = frozenset({".git", ".venv", "venv", "node_modules"})
 _MAX_COMPARED_BYTES: Final = 256 * 1024
 _NEARBY_ENTRIES: Final = 400  # on each side of a step, among which its commits are looked for
 _MAX_READS: Final = 8
@@ -62,6 +64,12 @@ class FileChange:
         if len(old) != len(new) or self.old.kind != self.new.kind:  # type: ignore[union-attr]
             return f"{' · '.join(old)} → {' · '.join(new)}"
         return " · ".join(f"{a} → {b}" for a, b in zip(old, new, strict=True) if a != b)
+
+    @property
+    def is_private(self) -> bool:
+        """True if its name suggests credentials, or only its owner may read it."""
+        modes = [one.mode for one in (self.old, self.new) if one and one.kind == "file"]
+        return has_private_name(self.path) or any(not mode & 0o044 for mode in modes)
 
     @property
     def has_lines(self) -> bool:
@@ -141,8 +149,9 @@ async def _fill(visit: Visit, task: TaskRecord, commit: Commit, to: Changes, fir
                 FileChange(number, escape_line(path), old.entries.get(path), new.entries.get(path))
                 for number, path in enumerate(paths[:_LISTED_FILES], first)
             ]
-            for place, one in enumerate(one for one in to.files if one.has_lines):
-                if place < _OPEN_FILES or one.number == selected:
+            public = [one.number for one in to.files if one.has_lines and not one.is_private]
+            for one in to.files:
+                if one.has_lines and one.number in (*public[:_OPEN_FILES], selected):
                     one.rows = await _compare(blobs, one.old, one.new)
     except UnauthenticatedError:
         raise
@@ -154,11 +163,12 @@ async def _fill(visit: Visit, task: TaskRecord, commit: Commit, to: Changes, fir
 
 
 def _changed_paths(old: Tree, new: Tree) -> list[str]:
-    """Leave out the folders that came or went with their contents, and list Git's files last."""
+    """Leave out the folders that came or went with their contents, and list Git's files and
+    dependencies last."""
     changes = tree.diff(old, new)
     folders = {path.rpartition("/")[0] for path in changes}
     paths = [p for p in changes if p not in folders or (p in old.entries and p in new.entries)]
-    return sorted(paths, key=lambda path: (".git" in path.split("/"), path))
+    return sorted(paths, key=lambda path: (not _LISTED_LAST.isdisjoint(path.split("/")), path))
 
 
 async def _compare(blobs: Blobs, *entries: Entry | None) -> list[Row]:

@@ -14,6 +14,7 @@ from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_a
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.runs.entries import SHOWN_NOTES, adapter_call, is_internal, name_of, note_of
 from coord.client.runs.locks import lock_entry
+from coord.client.runs.restores import RESTORE_NAME, restore_ms
 from coord.client.runs.tries import try_in
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.web.dashboard.story.conversation import parsed
@@ -22,6 +23,7 @@ from coord.web.dashboard.timeline import Span
 _TOOL: Final = re.compile(r"(?:.*\.call_)?tool:(.+)")
 _GRAPH_TURN: Final = re.compile(r"langgraph/[0-9a-f]+/(\d{1,9})")
 _CHILD_WAIT: Final = re.compile(r"child (t\d+(?:-[0-9a-f]{32})?) wait \d+")
+_SLEEP: Final = re.compile(r"sleep(?::[0-9a-f]{16})?(#.*|)")  # a strict run adds a digest
 _LOCK_REFUSED: Final = re.compile(r"lock (\d+) refused")
 # By the first field of an entry's hint.
 _NOTES: Final = {
@@ -48,7 +50,7 @@ _STATES: Final = {
 @dataclass(slots=True)
 class Step:
     """A journal entry as it is shown. `kind` is step, model, tool, graph, effect, approval,
-    lock, message, signal or wait."""
+    lock, message, signal, wait or restore."""
 
     entry: JournalEntry
     name: str
@@ -72,13 +74,14 @@ def steps_of(
     """Return a step for each entry. Unless its start was recorded, a step begins at the previous
     one, or at the start of its attempt if that is later and it is not a wait."""
     began_ms = {one.fencing_token: one.started_unix_ms for one in attempts}
-    steps, at_ms = [_step_of(entry) for entry in entries], from_ms
+    steps, at_ms = [_restore_of(entry) or _step_of(entry) for entry in entries], from_ms
     for step in steps:
         _, end_ms, tone = step.span
         is_timed = step.kind != "signal" and not is_commit(step.entry)
         if is_timed and note_of(step.entry) in SHOWN_NOTES:
             lease_ms = 0 if tone == "wait" else began_ms.get(step.entry.fencing_token, 0)
-            took_ms = step.entry.duration_ms or max(0, end_ms - max(at_ms, lease_ms))
+            recorded_ms = step.entry.duration_ms or restore_ms(step.entry)
+            took_ms = recorded_ms or max(0, end_ms - max(at_ms, lease_ms))
             if end_ms - took_ms == at_ms - 1:  # a duration is rounded up, so they did not overlap
                 took_ms = max(0, took_ms - 1)
             step.span = Span(end_ms - took_ms, end_ms, tone)
@@ -86,6 +89,11 @@ def steps_of(
     _join_approvals(steps)
     _join_locks(steps)
     return steps
+
+
+def _restore_of(entry: JournalEntry) -> Step | None:
+    span = Span(entry.written_unix_ms, entry.written_unix_ms, "ok")
+    return Step(entry, RESTORE_NAME, "restore", "", span, False) if restore_ms(entry) else None
 
 
 def _step_of(entry: JournalEntry) -> Step:
@@ -101,8 +109,8 @@ def _step_of(entry: JournalEntry) -> Step:
         kind, name = "message", f"receive {(entry.signal or name).removeprefix(MAILBOX_SIGNAL)}"
     elif kind == "wait" and name.startswith(REPLY_SIGNAL):
         kind, name = "message", "receive a reply"
-    elif kind == "wait" and name.partition("#")[0] == "sleep":
-        note = ""
+    elif kind == "wait" and (sleep := _SLEEP.fullmatch(name)):
+        name, note = f"sleep{sleep[1]}", ""
     elif turn := _GRAPH_TURN.fullmatch(name):
         kind, name = "graph", f"graph turn {int(turn[1]) + 1}"
     elif is_commit(entry):
