@@ -157,13 +157,21 @@ services:
     depends_on:
       worker-credentials: {condition: service_completed_successfully}
     working_dir: /app
+    # WORKER_OPTIONS adds options, such as --pin-releases.
     command: >-
       agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
-      --metrics-listen 0.0.0.0:7800
+      --metrics-listen 0.0.0.0:7800 ${WORKER_OPTIONS:-}
     environment:
       <<: *direct
       COORD_CREDENTIALS: /etc/coord-worker/credentials
-    volumes: ["${AGENT_DIR:-../examples/hello}:/app:ro", "worker:/etc/coord-worker:ro"]
+    # Workspaces are in /tmp. Docker's tmpfs would keep them in memory, and forbid running programs.
+    tmpfs: []
+    volumes:
+      - ${AGENT_DIR:-../examples/hello}:/app:ro
+      - worker:/etc/coord-worker:ro
+      # Anonymous, so that each replica has its own. The second is HOME, with the package caches.
+      - /tmp
+      - /var/lib/coord
 
   # Gives `coord web` the CA certificate, and none of the keys in the volume `config`.
   web-ca:

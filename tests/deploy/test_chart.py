@@ -26,7 +26,7 @@ from coord.security.authority import Authority
 from coord.security.credentials import load_credentials, save_credentials
 from scripts.lib import gen_chart_schema
 from tests.support.api_server import ApiServer, kube_apiserver, pem_of
-from tests.support.containers import ROOT, output_of, run_script, stop_all, tool
+from tests.support.containers import ROOT, Container, output_of, run_script, stop_all, tool
 from tests.support.doctor import findings_of, has
 from tests.support.etcd import etcd_server
 from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
@@ -394,3 +394,23 @@ def test_the_web_pods_log_in_through_the_provider_of_the_nodes() -> None:
     assert {"secret": secret} in pod["volumes"][1]["projected"]["sources"]
     with pytest.raises(AssertionError, match=r"config\.jwt_issuer"):
         render(*REQUIRED, *web)
+
+
+def test_a_worker_s_home_is_a_writable_copy_of_that_in_its_image(tmp_path: Path) -> None:
+    def pod_with(*options: str) -> Manifest:
+        worker = "image.repository=coord,worker.enabled=true,worker.image=agent,tls.mode=none"
+        return only(render("--set", worker, *options), "Deployment")["spec"]["template"]["spec"]
+
+    pod, home = pod_with(), {"name": "home", "mountPath": "/var/lib/coord"}
+    assert home in pod["containers"][0]["volumeMounts"]
+    (copier,), image, volume = pod["initContainers"], tmp_path / "image", tmp_path / "volume"
+    (image / ".cache").mkdir(parents=True)
+    (image / ".cache/model").write_text("weights")
+    volume.mkdir()
+    paths = {home["mountPath"]: image, copier["volumeMounts"][0]["mountPath"]: volume}
+    Container(tmp_path / "log", paths).run_blocking(copier["command"])
+    assert (volume / ".cache/model").read_text() == "weights"
+
+    pod = pod_with("--set", "worker.writableHome=false")
+    assert "initContainers" not in pod
+    assert home not in pod["containers"][0]["volumeMounts"]

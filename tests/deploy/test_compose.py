@@ -101,8 +101,9 @@ class Compose:
             if node == name:
                 local["0.0.0.0:7600"] = local["127.0.0.1:7600"] = f"127.0.0.1:{http}"
         for volume in service["volumes"]:
-            path = local[volume["target"]] = self.folder / volume["source"]
-            path.mkdir(exist_ok=True)
+            if "source" in volume:  # a local process already has /tmp and HOME
+                path = local[volume["target"]] = self.folder / volume["source"]
+                path.mkdir(exist_ok=True)
         variables, directory = service.get("environment", {}), service.get("working_dir", "/")
         return Container(self.folder / f"{name}.log", local, variables, directory)
 
@@ -120,15 +121,16 @@ def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
     services = rendered(tmp_path, BACKUP_DESTINATION="")
     assert services["n1"]["environment"]["COORD_BACKUP_DESTINATION"] == ""
     for name in ("worker", "web"):
-        assert "config" not in [one["source"] for one in services[name]["volumes"]]
+        assert "config" not in [one.get("source") for one in services[name]["volumes"]]
     # A named volume belongs to root unless the image has a directory at its mount point.
     owned = (
         (DEPLOY / "Containerfile").read_text().partition("install -d")[2].splitlines()[0].split()
     )
     for service in services.values():
-        assert {one["target"] for one in service["volumes"] if one["type"] == "volume"} <= set(
-            owned
-        )
+        assert {one["target"] for one in service["volumes"] if one["type"] == "volume"} <= {
+            *owned,
+            "/tmp",
+        }
         assert all(one["host_ip"] == "127.0.0.1" for one in service.get("ports", ()))
 
 
@@ -198,3 +200,11 @@ def test_logs_are_bounded_and_clients_bypass_the_proxy_of_docker(tmp_path: Path)
     for name in "worker", "worker-credentials", "web", "cli":
         variables = proxy | services[name]["environment"]
         assert not any(proxy_for(f"{node}:7400", variables) for node in NODES)
+
+
+def test_each_worker_has_its_own_disk_for_workspaces_and_caches(tmp_path: Path) -> None:
+    worker = rendered(tmp_path, WORKER_OPTIONS="--pin-releases")["worker"]
+    home = (DEPLOY / "Containerfile").read_text().partition("--home-dir")[2].split()[0]
+    assert {one["target"] for one in worker["volumes"] if "source" not in one} == {"/tmp", home}
+    assert not worker.get("tmpfs"), "Docker mounts it with noexec"
+    assert worker["command"][-1] == "--pin-releases"

@@ -90,7 +90,7 @@ class Kubernetes:
     def _start(self, name: str, pod: Manifest) -> Container:
         """Sidecars do not run, unless a test starts them."""
         for spec in pod.get("initContainers", ()):
-            self.container(name, pod, spec).run_blocking(spec["args"])
+            self.container(name, pod, spec).run_blocking(spec.get("command") or spec["args"])
         spec = pod["containers"][0]
         container = self.container(name, pod, spec)
         container.start(spec["args"])
@@ -113,7 +113,7 @@ class Kubernetes:
             mounts.append((path, volume))
         local.pop("/tmp", None)  # the other directories may be in there
         variables: dict[str, str] = {}
-        for one in spec["env"]:
+        for one in spec.get("env", ()):
             value = one["value"] if "value" in one else _field(one, name)
             for earlier, its_value in variables.items():
                 value = value.replace(f"$({earlier})", its_value)

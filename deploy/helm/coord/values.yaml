@@ -95,10 +95,13 @@ worker:
   probes: true
   # Required with TLS: a Secret whose entry `credentials` is from `coord token create --out`.
   credentialsSecret: ""
-  # Further options of `agentnode run`.
+  # Replaces HOME with a writable copy, which npm and uv need for their caches.
+  writableHome: true
+  # Further options of `agentnode run`, such as --pin-releases.
   args: []
   env: []
   envFrom: []
+  # With workspaces, also request ephemeral-storage: 1Gi for each slot, and some for caches.
   resources:
     requests: {cpu: 250m, memory: 256Mi}
   nodeSelector: {}

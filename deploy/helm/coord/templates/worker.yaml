@@ -1,6 +1,7 @@
 {{- if .Values.worker.enabled }}
 {{- $worker := .Values.worker }}
 {{- $tls := ne .Values.tls.mode "none" }}
+{{- $home := dig "writableHome" true $worker }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -26,6 +27,18 @@ spec:
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
       nodeSelector: {{- toYaml $worker.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml $worker.tolerations | nindent 8 }}
+      {{- if $home }}
+      initContainers:
+        # The volume hides the image's HOME, so it starts as a copy of the readable files there.
+        - name: home
+          image: {{ $worker.image | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [sh, -c, "cp -R /var/lib/coord/. /mnt/home || true"]
+          resources: {{- toYaml $worker.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: home, mountPath: /mnt/home}
+      {{- end }}
       containers:
         - name: worker
           image: {{ required "worker.image is required with worker.enabled" $worker.image | quote }}
@@ -72,11 +85,16 @@ spec:
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            {{- if $home }}
+            - {name: home, mountPath: /var/lib/coord}
+            {{- end }}
             {{- if $tls }}
             - {name: credentials, mountPath: /etc/coord-worker, readOnly: true}
             {{- end }}
       volumes:
         - name: tmp
+          emptyDir: {}
+        - name: home
           emptyDir: {}
         {{- if $tls }}
         - name: credentials
