@@ -16,8 +16,8 @@ from coord.client.serializer.environment import secret_variables
 
 _MAX_FILES: Final = 10  # that one commit reports for each variable
 _STORED: Final = (
-    "{path!r} in the workspace contains the value of {variable}, and is stored in the cluster, where"
-    " anyone who may read this task can read it. Replace that secret, and pass it to programs"
+    "{path!r} in the workspace contains the value of {variable}, and is stored in the cluster,"
+    " where anyone who may read this task can read it. Replace that secret, and pass it to programs"
     " through their environment instead of a file or a URL. For git, use a credential helper"
 )
 

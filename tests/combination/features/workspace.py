@@ -23,10 +23,14 @@ async def _append(root: Path, line: str, seconds: int) -> list[str]:
 
 class Workspace(Feature):
     """The steps last long enough that events find half-written lines. A named workspace has a
-    lock, so it has the restrictions of `Lock`, and needs the same operator."""
+    lock, so it has the restrictions of `Lock`. After a revival, it needs the same operator."""
 
     name = "workspace"
-    accompany, rerun_parked = Lock.accompany, Lock.rerun_parked
+    rerun_parked = Lock.rerun_parked
+
+    async def accompany(self):
+        if self.trial.has("revive"):
+            await Lock.accompany(self)
 
     @property
     def may_lock(self) -> bool:
