@@ -154,6 +154,14 @@ StopTimeout = Annotated[
 Reload = Annotated[
     bool, typer.Option("--reload", help="Restart when a Python file changes (for development)")
 ]
+PinReleases = Annotated[
+    bool,
+    typer.Option(
+        "--pin-releases",
+        help="Store the project, encrypted with COORD_RELEASE_KEY, and finish each run on the code"
+        " that it began with",
+    ),
+]
 KeepReleases = Annotated[
     bool,
     typer.Option(
@@ -163,7 +171,7 @@ KeepReleases = Annotated[
     ),
 ]
 DryRun = Annotated[
-    bool, typer.Option("--dry-run", help="With --keep-releases, list the release's files and exit")
+    bool, typer.Option("--dry-run", help="List what the release includes and leaves out, and exit")
 ]
 MetricsListen = Annotated[
     str,
@@ -248,10 +256,14 @@ def run(
     keep_releases: KeepReleases = False,
     dry_run: DryRun = False,
     stop_timeout_ms: StopTimeout = DEFAULT_STOP_TIMEOUT_MS,
+    pin_releases: PinReleases = False,
 ) -> None:
     """Serve the handlers of a Python module."""
-    if dry_run and not keep_releases:
-        stop(EXIT_USAGE, "--dry-run requires --keep-releases")
+    if pin_releases and keep_releases:
+        stop(EXIT_USAGE, "--pin-releases replaces --keep-releases: remove one of them")
+    has_release = pin_releases or keep_releases
+    if dry_run and not has_release:
+        stop(EXIT_USAGE, "--dry-run requires --keep-releases or --pin-releases")
     if debug and (reload or process.processes > 1):
         stop(
             EXIT_USAGE,
@@ -274,16 +286,18 @@ def run(
     config = _config(
         queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
     )
-    release = _release(registry, config, module, dry_run=dry_run) if keep_releases else None
+    release = _release(registry, config, module, pin_releases, dry_run) if has_release else None
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
         RegistryRunner(registry) if debug else runner, config, process, debug=debug, release=release
     )
 
 
-def _release(registry: Registry, config: WorkerConfig, module: str, *, dry_run: bool) -> OwnRelease:
+def _release(
+    registry: Registry, config: WorkerConfig, module: str, pins: bool, dry_run: bool
+) -> OwnRelease:
     try:
-        release = own_release(registry, config.queues, module)
+        release = own_release(registry, config.queues, module, pins=pins)
         if dry_run:
             typer.echo(release.listing())
             raise typer.Exit(0)

@@ -45,7 +45,8 @@ def release_keys() -> list[str]:
     """Return the keys that sign releases, and take them out of the environment."""
     if RELEASE_KEY_VARIABLE in os.environ:
         _taken[RELEASE_KEY_VARIABLE] = os.environ.pop(RELEASE_KEY_VARIABLE)
-    return [*filter(None, map(str.strip, _taken.get(RELEASE_KEY_VARIABLE, "").split(",")))]
+    keys = map(str.strip, _taken.get(RELEASE_KEY_VARIABLE, "").split(","))
+    return [one for one in keys if one.lstrip("\ufeff")]
 
 
 def put_back() -> None:

@@ -139,6 +139,7 @@ class Agent(_RegistryHolder):
         drain_timeout_ms: Duration | None = None,
         connect_timeout_ms: Duration | None = None,
         keep_releases: bool = False,
+        pin_releases: bool = False,
         stop_timeout_ms: Duration | None = None,
     ) -> AbstractAsyncContextManager[Client]:
         """Run a worker on this event loop for the duration of a block: `async with agent.serve() as
@@ -149,9 +150,12 @@ class Agent(_RegistryHolder):
         if a configured cluster is down.
 
         The options are those of `agentnode run`. `slots` defaults to 100, or to 8 if all handlers
-        run in threads. The drain and connect timeouts default to 5 seconds. `keep_releases` raises
-        LoadError if the application cannot be kept; see docs/guides/deploying.md.
+        run in threads. The drain and connect timeouts default to 5 seconds. `pin_releases` and
+        `keep_releases` raise LoadError if the application cannot be stored; see
+        docs/guides/deploying.md.
         """
+        if pin_releases and keep_releases:
+            raise ValueError("pin_releases replaces keep_releases: remove one of them")
         return self._host.serve(
             {
                 "slots": slots,
@@ -162,7 +166,7 @@ class Agent(_RegistryHolder):
                 "connect_timeout_ms": connect_timeout_ms,
                 "stop_timeout_ms": stop_timeout_ms,
             },
-            keep_releases=keep_releases,
+            releases="pin" if pin_releases else "keep" if keep_releases else None,
         )
 
     @cached_property

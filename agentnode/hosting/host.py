@@ -14,7 +14,7 @@ from functools import partial
 from importlib import import_module
 from os import getpid
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.config import WorkerConfig
@@ -56,11 +56,11 @@ class Host:
 
     @asynccontextmanager
     async def serve(
-        self, options: Mapping[str, Any], *, keep_releases: bool = False
+        self, options: Mapping[str, Any], *, releases: Literal["pin", "keep"] | None = None
     ) -> AsyncIterator[Client]:
         """See `Agent.serve`. `options` are fields of `WorkerConfig`, where None is the default."""
         _refuse_during_import("serve")
-        async with self._serving(options, is_server=True, keep_releases=keep_releases) as server:
+        async with self._serving(options, is_server=True, releases=releases) as server:
             self._servers.append(server)
             try:
                 yield server.client
@@ -93,7 +93,11 @@ class Host:
 
     @asynccontextmanager
     async def _serving(
-        self, options: Mapping[str, Any], *, is_server: bool, keep_releases: bool = False
+        self,
+        options: Mapping[str, Any],
+        *,
+        is_server: bool,
+        releases: Literal["pin", "keep"] | None = None,
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
         config, connected = self._config(registry, options), connections.connected()
@@ -110,10 +114,10 @@ class Host:
         if not is_posix():
             raise RuntimeError(needs_posix("a worker"))
         release = None
-        if keep_releases:
+        if releases:
             from agentnode.releases.own import own_release
 
-            release = own_release(registry, config.queues).with_keys()
+            release = own_release(registry, config.queues, pins=releases == "pin").with_keys()
         import_worker = partial(import_module, "agentnode.hosting.worker")
         async with chosen_cluster(connected, import_worker) as cluster:
             # Imported late, so that the embedded node starts in the meantime.

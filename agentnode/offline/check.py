@@ -45,7 +45,7 @@ _CONCURRENT_RUNS: Final = 32
 _MAX_CAUSES: Final = 200
 _OTHER_CAUSES: Final = "other causes"
 _PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
-_BOUND: Final = "an earlier release has created it"
+_BOUND: Final = "it is pinned to its release"
 _UNREADABLE: Final = (RecordingError, NotFoundError, PermissionDeniedError)
 
 _Job = Callable[[], Awaitable[None]]
@@ -107,8 +107,8 @@ class Report(Runs):
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
-    runs that are pinned to another version, unless that is in `moved`. With `keep`, it also plans
-    the decisions for the runs that would be parked. It never writes."""
+    runs that are pinned to another version or release, unless that is in `moved`. With `keep`, it
+    also plans the decisions for the runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -227,7 +227,7 @@ class Check:
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason
-        elif info.claim.is_bound:
+        elif info.claim.is_bound and info.release not in self.moved:
             found = await self._with_release(info, Preview("parked", _BOUND))
         elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))

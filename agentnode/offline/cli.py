@@ -95,7 +95,9 @@ def check(
     move_from: Annotated[
         list[str] | None,
         typer.Option(
-            "--move-from", metavar="VERSION", help="Include runs pinned to this version; repeatable"
+            "--move-from",
+            metavar="VERSION",
+            help="Include runs pinned to this version or release; repeatable",
         ),
     ] = None,
     strict: Annotated[

@@ -4,14 +4,17 @@
     the manifest, as JSON; the name of the release is the start of its SHA-256
     the contents of the files, in the order of the manifest, compressed with zlib
 
-A worker parses only the list before it has verified a signature. There are no times, owners,
-modes or links, so equal applications have equal names."""
+A pinned release has format 2, whose third part is a nonce and an AES-GCM ciphertext.
+
+A worker parses only the list before it has verified a signature. There are no times, owners or
+links, so equal applications have equal names."""
 
 from __future__ import annotations
 
 import hashlib
 import hmac
 import json
+import os
 import re
 import sys
 import zlib
@@ -20,7 +23,7 @@ from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from importlib import metadata
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from agentnode.errors import LoadError
 from coord.security.credentials import RELEASE_KEY_VARIABLE
@@ -28,7 +31,11 @@ from coord.security.credentials import RELEASE_KEY_VARIABLE
 MAX_SOURCE_BYTES: Final = 16 << 20
 MAX_FILES: Final = 10_000
 MAX_STORED_BYTES: Final = 2 * MAX_SOURCE_BYTES
-_FORMAT: Final = 1
+KEPT_FORMAT: Final = 1
+PINNED_FORMAT: Final = 2
+ABOVE: Final = "__parent__/"  # in format 1, begins the names of files above the import root
+BOM: Final = "\ufeff"
+_NONCE_BYTES: Final = 12
 _MAX_SIGNATURES: Final = 8
 _SIGNATURE: Final = re.compile(rb'"([0-9a-f]{64})"')
 _PURPOSE: Final = b"coord release\n"
@@ -41,7 +48,8 @@ class UnusableError(Exception):
 @dataclass(frozen=True)
 class Manifest:
     """`entry` is a `MODULE[:NAME]`, and `modules` are imported before it. `files` has the size of
-    each file, and `digest` covers their contents. The `isolated` types have `process=True`."""
+    each file, and `digest` covers their contents. The `isolated` types have `process=True`.
+    Only format 2 has `roots`, the folders from which Python imports, and `executable` files."""
 
     entry: str
     modules: list[str]
@@ -52,11 +60,30 @@ class Manifest:
     files: dict[str, int]
     digest: str
     isolated: list[str] = field(default_factory=list)
-    format: int = _FORMAT
+    format: int = KEPT_FORMAT
+    roots: list[str] = field(default_factory=list)
+    executable: list[str] = field(default_factory=list)
+
+    @property
+    def is_pinned(self) -> bool:
+        return self.format == PINNED_FORMAT
 
     @cached_property
     def encoded(self) -> bytes:
-        return json.dumps(asdict(self), sort_keys=True).encode()
+        fields = asdict(self)
+        if not self.is_pinned:
+            del fields["roots"], fields["executable"]
+        return json.dumps(fields, sort_keys=True).encode()
+
+    @cached_property
+    def import_roots(self) -> list[str]:
+        return self.roots or ["src" if any(one.startswith(ABOVE) for one in self.files) else "."]
+
+    def place_of(self, name: str) -> Path:
+        """Return the relative path of a file once it is unpacked."""
+        if self.is_pinned or name.startswith(ABOVE):
+            return Path(name.removeprefix(ABOVE))
+        return Path(self.import_roots[0], name)
 
     @property
     def name(self) -> str:
@@ -69,7 +96,10 @@ class Manifest:
         return has_common_task or self.entry.partition(":")[0] == other.entry.partition(":")[0]
 
     def check_environment(self) -> None:
-        """Raise UnusableError if Python or an imported package has changed incompatibly."""
+        """Raise UnusableError if Python or an imported package has changed incompatibly. A pinned
+        release is always tried."""
+        if self.is_pinned:
+            return
         if self.python != python_version():
             raise UnusableError(f"it ran on Python {self.python}, and this is {python_version()}")
         for package, recorded in self.packages.items():
@@ -90,16 +120,23 @@ class Archive:
 
     def signed(self, key: str, stored: bytes = b"") -> bytes:
         """Return the blob. It keeps the signatures in `stored`, for workers with other keys."""
-        body, (others, old_body) = self.manifest.encoded + b"\n" + self.packed, _split(stored)
-        signatures = dict.fromkeys([_signature(key, body), *(others if body == old_body else ())])
+        packed, nonce = self.packed, os.urandom(_NONCE_BYTES)
+        if self.manifest.is_pinned:
+            packed = nonce + _cipher(key).encrypt(nonce, packed, None)
+        body, (others, old_body) = self.manifest.encoded + b"\n" + packed, _split(stored)
+        own = [_signature(one, body) for one in (key.lstrip(BOM), key)]
+        signatures = dict.fromkeys([*own, *(others if body == old_body else ())])
         return json.dumps([*signatures][:_MAX_SIGNATURES]).encode() + b"\n" + body
 
     def unpack(self, folder: Path) -> None:
-        """Write the files into an empty folder."""
+        """Write the files into an empty folder, and make them read-only."""
         contents, start = zlib.decompress(self.packed), 0
         for name, size in sorted(self.manifest.files.items()):
-            (folder / name).parent.mkdir(parents=True, exist_ok=True)
-            (folder / name).write_bytes(contents[start : start + size])
+            path, data = folder / self.manifest.place_of(name), contents[start : start + size]
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(data)
+            is_script = not self.manifest.is_pinned and data.startswith(b"#!")
+            path.chmod(0o500 if is_script or name in self.manifest.executable else 0o400)
             start += size
 
 
@@ -107,7 +144,9 @@ def python_version() -> str:
     return f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
-def pack(files: Mapping[str, Path]) -> tuple[dict[str, int], str, bytes]:
+def pack(
+    files: Mapping[str, Path], remedy: str = "move data away from prompts"
+) -> tuple[dict[str, int], str, bytes]:
     """Return the `files` and `digest` of a manifest, and the compressed contents."""
     sizes = {name: path.stat().st_size for name, path in files.items()}
     if sum(sizes.values()) > MAX_SOURCE_BYTES or len(sizes) > MAX_FILES:
@@ -115,7 +154,7 @@ def pack(files: Mapping[str, Path]) -> tuple[dict[str, int], str, bytes]:
         raise LoadError(
             f"the release would have {len(sizes):,} files and {sum(sizes.values()):,} bytes, but"
             f" the limits are {MAX_FILES:,} files and {MAX_SOURCE_BYTES >> 20} MiB. Install large"
-            f" modules as packages, and move data away from prompts. The largest are {largest}"
+            f" modules as packages, and {remedy}. The largest are {largest}"
         )
     contents = {name: files[name].read_bytes() for name in sorted(files)}
     joined = b"".join(contents.values())
@@ -124,20 +163,25 @@ def pack(files: Mapping[str, Path]) -> tuple[dict[str, int], str, bytes]:
 
 
 def is_signed(stored: bytes, key: str) -> bool:
-    """Return whether a blob has a valid signature by this key."""
+    """Return whether a blob has a valid signature by this key. Version 0.6.0 signed with a
+    key's byte order mark, so that spelling counts too."""
     signatures, body = _split(stored)
-    expected = _signature(key, body)
-    return any(hmac.compare_digest(expected, one) for one in signatures)
+    expected = (_signature(mark + key.lstrip(BOM), body) for mark in ("", BOM))
+    return any(hmac.compare_digest(own, one) for own in expected for one in signatures)
 
 
 def verified(stored: bytes, name: str, keys: Sequence[str]) -> Archive:
     """Return the release `name` from its blob. Raises UnusableError unless a key has signed it."""
-    if not any(is_signed(stored, key) for key in keys):
+    if (key := next((one for one in keys if is_signed(stored, one)), None)) is None:
         raise UnusableError(
             f"no key in {RELEASE_KEY_VARIABLE} has signed it, or it was altered. If the key has"
             f" changed, restart the workers with {RELEASE_KEY_VARIABLE}=NEW,OLD"
         )
-    return unverified(stored, name)
+    archive = unverified(stored, name)
+    if not archive.manifest.is_pinned:
+        return archive
+    nonce, encrypted = archive.packed[:_NONCE_BYTES], archive.packed[_NONCE_BYTES:]
+    return Archive(archive.manifest, _cipher(key).decrypt(nonce, encrypted, None))
 
 
 def unverified(stored: bytes, name: str) -> Archive:
@@ -146,7 +190,7 @@ def unverified(stored: bytes, name: str) -> Archive:
     if _name_of(encoded) != name:
         raise UnusableError("another release was stored under its name")
     fields = json.loads(encoded)
-    if fields["format"] != _FORMAT:
+    if fields["format"] not in (KEPT_FORMAT, PINNED_FORMAT):
         raise UnusableError("a newer version of coord has stored it")
     return Archive(Manifest(**fields), packed)
 
@@ -162,6 +206,15 @@ def _split(stored: bytes) -> tuple[list[str], bytes]:
 
 def _signature(key: str, body: bytes) -> str:
     return hmac.digest(key.encode(errors="surrogateescape"), _PURPOSE + body, "sha256").hex()
+
+
+def _cipher(key: str) -> Any:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
+    from cryptography.hazmat.primitives.hashes import SHA256
+    from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+    secret = key.lstrip(BOM).encode(errors="surrogateescape")
+    return AESGCM(HKDF(SHA256(), 32, salt=None, info=_PURPOSE).derive(secret))
 
 
 def _is_compatible(recorded: str, installed: str) -> bool:

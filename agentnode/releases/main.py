@@ -4,27 +4,32 @@
 from __future__ import annotations
 
 import errno
+import filecmp
 import json
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
+from agentnode.base.logs import get_logger
 from agentnode.base.prerequisites import keep_existing_rates
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.process import ERROR, PLAN, SOURCE
-from agentnode.releases.source import is_library_root
+from agentnode.releases.source import is_installed
 from agentnode.runners import process_main
 from agentnode.runners.loading import load_registry
 
 _WRITES: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
-# The position of the path that each of these audit events may create.
-_CREATED: Final = {"open": 0, "os.mkdir": 0, "os.rename": 1, "sqlite3.connect": 0}
+# How many of the first arguments of each audit event are paths that it may change.
+_CHANGED: Final = {"os.rename": 2} | dict.fromkeys(
+    ("open", "os.mkdir", "os.remove", "os.truncate", "shutil.rmtree", "sqlite3.connect"), 1
+)
 
 
 class _WithoutNewerCode:
@@ -32,13 +37,15 @@ class _WithoutNewerCode:
     folder may also contain libraries, and coord itself. The release's own modules come first, even
     if it adds folders to `sys.path`."""
 
-    def __init__(self, source: Path, places: Sequence[Path]) -> None:
-        self._source, self._places = source, places
+    def __init__(self, source: Path, roots: Sequence[Path], places: Sequence[Path]) -> None:
+        self._source, self._roots, self._places = source, roots, places
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        spec = PathFinder.find_spec(name, [str(self._source.joinpath(*name.split(".")[:-1]))])
+        spec = PathFinder.find_spec(
+            name, [str(one.joinpath(*name.split(".")[:-1])) for one in self._roots]
+        )
         if spec and spec.origin and Path(spec.origin).resolve().is_relative_to(self._source):
             return spec
         finders = [one for one in sys.meta_path if one is not self and hasattr(one, "find_spec")]
@@ -55,27 +62,56 @@ class _WithoutNewerCode:
             return False
         root = file.parents[min(name.count(".") + (file.stem == "__init__"), len(file.parents) - 1)]
         return any(
-            file.is_relative_to(one) and (one.parent == root or not is_library_root(root))
+            file.is_relative_to(one) and (one.parent == root or not is_installed(root, name))
             for one in self._places
         )
 
 
 def _forbid_writes(source: Path, event: str, arguments: tuple[Any, ...]) -> None:
     """An audit hook that does for root what the modes of the files do for other users."""
-    if event not in _CREATED or (event == "open" and not arguments[2] & _WRITES):
+    if event not in _CHANGED or (event == "open" and not arguments[2] & _WRITES):
         return
-    given = arguments[_CREATED[event]]
-    if isinstance(given, str | bytes | os.PathLike) and given != ":memory:":
-        path = Path(os.path.realpath(os.fsdecode(given)))
-        if path.is_relative_to(source) and not path.is_dir():
+    for given in _paths_in(arguments[: _CHANGED[event]]):
+        path = Path(os.path.realpath(given))
+        if path.is_relative_to(source) and not (event == "os.mkdir" and path.is_dir()):
             raise PermissionError(errno.EACCES, "the files of a release are read-only", str(path))
+
+
+def _warn_of_newer_files(copies: dict[str, str], event: str, arguments: tuple[Any, ...]) -> None:
+    """An audit hook. `copies` maps today's paths to the release's files, until they are checked."""
+    if event == "subprocess.Popen":
+        words = [word for one in _paths_in(arguments[1]) for word in (one, *one.split())]
+        paths = [os.path.join(os.fsdecode(arguments[2] or ""), one) for one in words]
+    elif event == "open" and not arguments[2] & os.O_WRONLY:
+        paths = _paths_in(arguments[:1])
+    else:
+        return
+    for path in paths:
+        with suppress(OSError):
+            copy = copies.pop(os.path.abspath(path), None)
+            if copy and not filecmp.cmp(path, copy, shallow=False):
+                get_logger("agentnode.releases").warning(
+                    "an earlier release reads today's file, which differs from its own copy:"
+                    " build the path from __file__",
+                    path=path,
+                )
+
+
+def _paths_in(values: Sequence[Any]) -> list[str]:
+    return [
+        os.fsdecode(one)
+        for one in values
+        if isinstance(one, str | bytes | os.PathLike) and one != ":memory:"
+    ]
 
 
 def _load(folder_name: str) -> Registry:
     folder = Path(folder_name)
     plan = json.loads((folder / PLAN).read_text(encoding="utf-8"))
-    sys.path[:0] = [str(folder / SOURCE), str(Path.cwd())]
-    sys.meta_path.insert(0, _WithoutNewerCode(folder / SOURCE, [*map(Path, plan["newer"])]))
+    roots = [folder / SOURCE / one for one in plan["roots"]]
+    sys.path[:0] = [*map(str, roots), str(Path.cwd())]
+    sys.meta_path.insert(0, _WithoutNewerCode(folder / SOURCE, roots, [*map(Path, plan["newer"])]))
+    sys.addaudithook(partial(_warn_of_newer_files, plan["copies"]))
     if os.geteuid() == 0:
         sys.addaudithook(partial(_forbid_writes, folder / SOURCE))
     try:

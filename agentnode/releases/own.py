@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import stat
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -12,10 +13,20 @@ from agentnode.base.logs import get_logger
 from agentnode.config import WorkerConfig
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.archive import MAX_SOURCE_BYTES, Archive, Manifest, pack, python_version
+from agentnode.releases.archive import (
+    MAX_SOURCE_BYTES,
+    PINNED_FORMAT,
+    Archive,
+    Manifest,
+    pack,
+    python_version,
+)
+from agentnode.releases.project import IGNORE_FILE, Project
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.runners.in_process import RegistryRunner
-from coord.client.deployment_types import RELEASE_LABEL
+from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
+from coord.client.files.errors import FilesError
+from coord.common.escapes import escape_line
 from coord.security.credentials import RELEASE_KEY_VARIABLE
 
 _MIN_KEY_CHARS: Final = 16
@@ -23,16 +34,21 @@ _MIN_KEY_CHARS: Final = 16
 
 @dataclass(frozen=True)
 class OwnRelease:
-    """`roots` and `places` are those of `Source`. The first of the `keys` signs."""
+    """`roots` and `places` are those of `Source`, and `paths` are its files on disk. Only a pinned
+    release has a `project`. The first of the `keys` signs."""
 
     archive: Archive
     roots: Sequence[Path] = ()
     places: Sequence[Path] = ()
     keys: Sequence[str] = field(default=(), repr=False)
+    paths: Collection[Path] = ()
+    project: Project | None = None
 
     def named_in(self, config: WorkerConfig) -> WorkerConfig:
         """Return the settings of a worker that tells the cluster its release."""
-        return replace(config, labels={**config.labels, RELEASE_LABEL: self.archive.manifest.name})
+        manifest = self.archive.manifest
+        names = [RELEASE_LABEL, PINS_LABEL] if manifest.is_pinned else [RELEASE_LABEL]
+        return replace(config, labels={**config.labels, **dict.fromkeys(names, manifest.name)})
 
     def with_keys(self) -> OwnRelease:
         """Add the keys from the environment. Raises LoadError if there are none."""
@@ -51,19 +67,22 @@ class OwnRelease:
         """Return the output of a dry run."""
         manifest = self.archive.manifest
         packages = [f"{name} {version}" for name, version in manifest.packages.items()]
-        return "\n".join(
-            [
-                f"release {manifest.name} of {manifest.entry}",
-                f"queues: {', '.join(manifest.queues)}",
-                f"needs: {', '.join([f'Python {manifest.python}', *packages])}",
-                *[f"{size:>10,}  {name}" for name, size in manifest.files.items()],
-                f"{sum(manifest.files.values()):>10,}  bytes in all, of at most"
-                f" {MAX_SOURCE_BYTES >> 20} MiB",
-            ]
-        )
+        left_out = self.project.left_out if self.project else {}
+        lines = [
+            f"release {manifest.name} of {manifest.entry}",
+            f"queues: {', '.join(manifest.queues)}",
+            f"needs: {', '.join([f'Python {manifest.python}', *packages])}",
+            *[f"{size:>10,}  {name}" for name, size in manifest.files.items()],
+            f"{sum(manifest.files.values()):>10,}  bytes in all, of at most"
+            f" {MAX_SOURCE_BYTES >> 20} MiB",
+            *[f"  left out  {name} ({reason})" for name, reason in left_out.items()],
+        ]
+        return "\n".join(map(escape_line, lines))
 
 
-def own_release(registry: Registry, queues: Sequence[str], reference: str = "") -> OwnRelease:
+def own_release(
+    registry: Registry, queues: Sequence[str], reference: str = "", *, pins: bool = False
+) -> OwnRelease:
     """Read the application's source, for a worker of these queues. Raises LoadError."""
     if not registry._strict:
         raise LoadError(
@@ -78,8 +97,11 @@ def own_release(registry: Registry, queues: Sequence[str], reference: str = "") 
     entry, modules = entry_of(registry, reference)
     try:
         source = Source(modules)
-        files, digest, packed = pack(source.files)
-    except OSError as error:
+        project = Project(source) if pins else None
+        paths = (project or source).files
+        files, digest, packed = pack(paths, f"list data in {IGNORE_FILE}") if pins else pack(paths)
+        executable = [name for name in files if paths[name].stat().st_mode & stat.S_IXUSR]
+    except (OSError, FilesError) as error:
         raise LoadError(f"cannot read the application's source: {error}") from None
     types = sorted(RegistryRunner(registry).types(queues))
     handlers = [(name, registry.find(name, queue)) for name in types for queue in queues]
@@ -94,4 +116,9 @@ def own_release(registry: Registry, queues: Sequence[str], reference: str = "") 
         digest,
         sorted({name for name, one in handlers if one is not None and one.process}),
     )
-    return OwnRelease(Archive(manifest, packed), source.roots, source.places())
+    if project is not None:
+        manifest = replace(
+            manifest, format=PINNED_FORMAT, roots=project.roots, executable=executable
+        )
+    archive, places = Archive(manifest, packed), source.places()
+    return OwnRelease(archive, source.roots, places, paths=set(paths.values()), project=project)

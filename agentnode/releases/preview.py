@@ -46,7 +46,7 @@ class Fallbacks:
             manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
             return str(error)
-        if manifest.digest == self._own_digest(tuple(manifest.modules)):
+        if not manifest.is_pinned and manifest.digest == self._own_digest(tuple(manifest.modules)):
             return "it has the same source, so a setting may have changed"
         return ""
 

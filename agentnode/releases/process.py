@@ -9,6 +9,7 @@ import asyncio
 import json
 import os
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -64,7 +65,8 @@ class ReleaseProcess:
             archive = await load()
             directory = temporary_directory()
             folder = directory.path
-            self._prepare(archive, folder)
+            with ThreadPoolExecutor(1) as pool:  # it ends before the folder is removed
+                await asyncio.wrap_future(pool.submit(self._prepare, archive, folder))
             self._process = HandlerProcess(
                 str(folder),
                 self._cwd,
@@ -85,7 +87,7 @@ class ReleaseProcess:
             if self._process is not None:
                 await self._process.close()
             if directory is not None:
-                directory.remove_now()
+                directory.remove(now=True)
 
     async def _until_loaded(self, process: HandlerProcess, folder: Path) -> None:
         try:
@@ -103,22 +105,37 @@ class ReleaseProcess:
         those of the current application there. A new file would be lost, so forbid creating one."""
         source, manifest = folder / SOURCE, archive.manifest
         archive.unpack(source)
-        for name in manifest.files:
-            (source / name).chmod(0o400)
-        newer = {Path(one) for one in self._own.archive.manifest.files}
-        newer |= {one.parent for one in newer if one.name == "__init__.py"}
-        for inner in {one for name in manifest.files for one in Path(name).parents}:
-            for root in self._own.roots:
-                is_shared = not inner.parts and is_library_root(root)
-                for one in (
-                    () if is_shared or not (root / inner).is_dir() else (root / inner).iterdir()
-                ):
-                    is_code = one.suffix in (".py", ".pyc") or one.name == "__pycache__"
-                    if not is_code and inner / one.name not in newer:
-                        with suppress(FileExistsError):
-                            (source / inner / one.name).symlink_to(one)
+        kept, counterparts = [*map(manifest.place_of, manifest.files)], self._counterparts(manifest)
+        newer = {one for path in self._own.paths for one in (path, *path.parents)}
+        for inner, live in counterparts:
+            self._link(source / inner, live, newer, with_code=manifest.is_pinned)
         for inner_folder, _, _ in os.walk(source):
             Path(inner_folder).chmod(0o500)
-        places = [str(one.resolve()) for one in self._own.places]
-        plan = {"entry": manifest.entry, "modules": manifest.modules, "newer": places}
+        plan = {
+            "entry": manifest.entry,
+            "modules": manifest.modules,
+            "newer": [str(one.resolve()) for one in self._own.places],
+            "roots": manifest.import_roots,
+            "copies": {str(counterparts[0][1] / one): str(source / one) for one in kept},
+        }
         (folder / PLAN).write_text(json.dumps(plan), encoding="utf-8")
+
+    def _counterparts(self, manifest: Manifest) -> list[tuple[str, Path]]:
+        """Pair the folders of a release, from its top, with those of the current application."""
+        own, first = self._own, manifest.import_roots[0]
+        if own.project is not None and manifest.is_pinned:
+            return [(".", own.project.top), *zip(own.project.roots, own.roots, strict=True)]
+        top = Path(os.path.normpath(own.roots[0] / os.path.relpath(".", first)))
+        return [(".", top), *[(first, one) for one in own.roots]]
+
+    def _link(self, copy: Path, live: Path, newer: set[Path], *, with_code: bool) -> None:
+        """Link what a live folder has besides the files of either release."""
+        is_shared = live in self._own.roots and is_library_root(live)
+        for one in live.iterdir() if live.is_dir() and not copy.is_symlink() else ():
+            place = copy / one.name
+            is_code = one.name == "__pycache__" or (one.suffix in (".py", ".pyc") and not with_code)
+            if place.is_dir() or (one in newer and not place.exists()):
+                self._link(place, one, newer, with_code=with_code)
+            elif not (is_shared or is_code or os.path.lexists(place)):
+                copy.mkdir(parents=True, exist_ok=True)
+                place.symlink_to(one)

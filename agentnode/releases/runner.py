@@ -3,7 +3,10 @@
 The worker's own code gets the first try. If that would park a task that has another release, the
 worker returns the task instead, and its next claim runs in a process of that release. If that
 cannot continue it either, the task returns once more, and the worker's own code parks it. So every
-replay has a lease of its own, and the note of a parked run always describes the newest code."""
+replay has a lease of its own, and the note of a parked run always describes the newest code.
+
+If the worker pins releases, each claim already names the release that must run it
+(`coord.core.tasks.pinning`). That release parks the task itself, unless it was only on trial."""
 
 from __future__ import annotations
 
@@ -26,13 +29,13 @@ from agentnode.releases.archive import Archive, UnusableError
 from agentnode.releases.own import OwnRelease
 from agentnode.releases.process import ReleaseProcess
 from agentnode.releases.store import Store
-from agentnode.releases.turns import MAX_PROCESSES, Turns
+from agentnode.releases.turns import MAX_PINNED_PROCESSES, MAX_PROCESSES, Turns
 from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.worker import Worker
-from coord.client import Client
-from coord.client.deployment_types import RELEASES_LEVEL, STAYS_REASON, UNUSABLE_REASON
+from coord.client import ClaimedTask, Client
+from coord.client.deployment_types import PINS_LEVEL, RELEASES_LEVEL, STAYS_REASON, UNUSABLE_REASON
 from coord.common.lost_locks import LOST_LOCK
 
 _WAIT_S: Final = 2.0  # for a release's turn, while the task occupies a slot
@@ -69,7 +72,8 @@ class ReleaseRunner:
         self._current, self._own, self._client = current, own, client
         self._kill_after_s, self._cwd = kill_after_ms / 1_000, os.getcwd()
         self._store = Store(client, own)
-        self._turns = Turns[ReleaseProcess](MAX_PROCESSES)
+        self._pins = own.archive.manifest.is_pinned
+        self._turns = Turns[ReleaseProcess](MAX_PINNED_PROCESSES if self._pins else MAX_PROCESSES)
         self._processes: set[asyncio.Task[None]] = set()
         self._failures: dict[str, str] = {}  # why releases have recently failed to start
         self._suspects: dict[str, None] = {}  # tasks that may have crashed a shared process
@@ -87,10 +91,11 @@ class ReleaseRunner:
     @asynccontextmanager
     async def serving(self, worker: Worker) -> AsyncIterator[None]:
         """Store the release before the worker runs. Raises WorkerRefusedError and CoordError."""
+        doing, level = ("pinning", PINS_LEVEL) if self._pins else ("keeping", RELEASES_LEVEL)
         try:
-            if (await self._client.cluster.level()).level < RELEASES_LEVEL:
+            if (await self._client.cluster.level()).level < level:
                 raise WorkerRefusedError(
-                    f"keeping releases needs feature level {RELEASES_LEVEL}: upgrade every node,"
+                    f"{doing} releases needs feature level {level}: upgrade every node,"
                     " then run `coord cluster level raise`"
                 )
             await self._store.save()
@@ -112,13 +117,14 @@ class ReleaseRunner:
         claim = held.claim
         try:
             if claim.is_behind:
-                return await self._run_behind(held, services)
-            if claim.is_bound and not claim.release_problem:
-                return Unhandled(f"{STAYS_REASON}that release has created it", delay_ms=1)
-            if claim.is_bound and await self._store.lacks(claim.release, claim.type):
+                try:
+                    return await self._run_behind(held, services)
+                except UnusableError as error:
+                    return await self._unusable(claim, _cut(str(error), _MAX_PROBLEM_CHARS))
+            if claim.is_bound and await self._store.lacks(claim.release, claim.queue, claim.type):
                 held.claim = claim._replace(is_bound=False)  # a task of another application
-        except UnusableError as error:
-            return Unhandled(UNUSABLE_REASON + _cut(str(error), _MAX_PROBLEM_CHARS), delay_ms=1)
+            elif claim.is_bound and not claim.release_problem:
+                return Unhandled(f"{STAYS_REASON}that release has created it", delay_ms=1)
         except CoordError as error:
             return Unhandled(f"its release could not be fetched: {error}")
         if self._current.handler_of(held) is None:
@@ -136,10 +142,26 @@ class ReleaseRunner:
         # A worker with the same handlers that keeps no releases must not speak for this one.
         return replace(outcome, reason=reason, rejected_by=self._own.archive.manifest.name)
 
+    async def _unusable(self, claim: ClaimedTask, problem: str) -> Unhandled:
+        """In a rolling deploy, the release's own workers may have the libraries or the key that
+        this one lacks."""
+        reason = f"its release {claim.release} cannot start: {problem}"
+        if (claim.is_bound or self._pins) and not claim.release_problem:
+            live = [one.name for one in await self._client.deployments.releases() if one.workers]
+            if claim.release in live and not await self._store.lacks(
+                claim.release, claim.queue, claim.type
+            ):
+                return Unhandled(reason, delay_ms=_RETURN_MS)
+        if self._pins and claim.is_bound:
+            return Unhandled(reason, self._own.archive.manifest.name)
+        return Unhandled(UNUSABLE_REASON + problem, delay_ms=1)
+
     async def _run_behind(self, held: HeldTask, services: ContextServices) -> Outcome:
         claim = held.claim
         if problem := claim.release_problem or self._failures.get(claim.release):
             raise UnusableError(problem)
+        if is_final := self._pins and claim.is_bound:
+            held.claim = claim._replace(release="")  # it has no other release to fall back on
         is_suspect = claim.task_id in self._suspects
         key = f"{claim.release} {claim.task_id}" if is_suspect else claim.release
         wait_s = min(_WAIT_S, claim.attempt_timeout_ms / 4_000 or _WAIT_S)
@@ -162,15 +184,17 @@ class ReleaseRunner:
             self._turns.leave(key, process)
         if isinstance(ending, Crash):
             return self._crashed(claim.task_id, ending)
-        if isinstance(ending, Unhandled) and ending.rejected_by:
-            reason = ending.reason.partition(". ")[0]
-            if _has_lost_lock(ending):
-                raise UnusableError(reason)
-            raise UnusableError(
+        if not (isinstance(ending, Unhandled) and ending.rejected_by):
+            return ending
+        if is_final:
+            return replace(ending, rejected_by=self._own.archive.manifest.name)
+        reason = ending.reason.partition(". ")[0]
+        if not _has_lost_lock(ending):
+            reason = (
                 "the run does not fit it either, so a setting or a file outside the release may"
                 f" have changed ({reason})"
             )
-        return ending
+        return Unhandled(UNUSABLE_REASON + _cut(reason, _MAX_PROBLEM_CHARS), delay_ms=1)
 
     def _crashed(self, task_id: str, crash: Crash) -> Outcome:
         """Only a task that had the process to itself uses an attempt."""

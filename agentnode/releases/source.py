@@ -23,8 +23,10 @@ from typing import Final
 from agentnode.base.scripts import members_of
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry, _RegistryHolder
+from agentnode.releases.archive import ABOVE
 
 _OWN_PACKAGES: Final = frozenset({"agentnode", "coord"})
+_NOT_LIBRARIES: Final = _OWN_PACKAGES | sys.stdlib_module_names
 _MAIN: Final = ("__main__", "__mp_main__")
 _SKIPPED_FOLDERS: Final = frozenset({"__pycache__", "node_modules", "test", "tests"})
 _PROMPT_FOLDERS: Final = ("prompts", "templates")
@@ -51,7 +53,7 @@ def entry_of(registry: Registry, reference: str = "") -> tuple[str, list[str]]:
             if is_agent and all(map(_file_of, (name, *homes))):
                 return f"{importable_name(name)}:{attribute}", list(dict.fromkeys((name, *homes)))
     raise LoadError(
-        "keep_releases needs an agent that another process can import: define it and its tasks at"
+        "a release needs an agent that another process can import: define it and its tasks at"
         " the top level of Python files"
     )
 
@@ -84,6 +86,7 @@ class Source:
         for name in sorted(set(sys.modules).difference(_MAIN)):  # it may have computed their names
             self._add_loaded(name)
         self._follow_imports()
+        self.imported = set(self.files)
         for top in packages:
             for root in self._homes[top]:
                 self._include(root, (one for one in _walk(root / top) if one.suffix == ".py"))
@@ -92,7 +95,10 @@ class Source:
     def packages(self) -> dict[str, str]:
         """Return the versions of the installed distributions that the source imports."""
         owners = metadata.packages_distributions() if self._libraries else {}
-        names = {name for top in self._libraries for name in owners.get(top, ()) if name}
+        names = set[str]()
+        for module in self._libraries:
+            found = [one for one in owners.get(module.partition(".")[0], ()) if one]
+            names.update(_providers(module, found) if len(found) > 1 else found)
         return {name: metadata.version(name) for name in sorted(names)}
 
     def places(self) -> list[Path]:
@@ -106,7 +112,7 @@ class Source:
 
     def _is_own(self, top: str, root: Path) -> bool:
         """The application's own package may be installed like a library."""
-        return top in self._tops or not (top in _OWN_PACKAGES or is_library_root(root))
+        return top in self._tops or not (top in _OWN_PACKAGES or is_installed(root, top))
 
     def _add_loaded(self, module: str) -> None:
         if not (file := _file_of(module)):
@@ -142,6 +148,8 @@ class Source:
                 parts = module.split(".")
                 if parts[0] not in self._homes:
                     self._homes[parts[0]] = self._find(parts[0])
+                if not self._homes[parts[0]] and parts[0] not in _NOT_LIBRARIES:
+                    self._libraries.add(module)
                 for root in self._homes[parts[0]]:
                     self._add_module(root, parts)
 
@@ -165,28 +173,64 @@ class Source:
             return []
         found = spec.submodule_search_locations or [str(spec.origin)] * spec.has_location
         roots = [Path(os.path.abspath(one)).parent for one in found]
-        own = [root for root in roots if self._is_own(top, root)]
-        if not own and top not in sys.stdlib_module_names:
-            self._libraries.add(top)
-        return own
+        return [root for root in roots if self._is_own(top, root)]
 
     def _add_prompts(self) -> None:
         folders = {Path(one).parent for one in self.files}
         for root in self.roots:
             for folder in [root / one for one in folders if one.parts or not is_library_root(root)]:
                 self._include(root, (one for one in _files(folder) if _PROMPT.fullmatch(one.name)))
-                found = (one for name in _PROMPT_FOLDERS for one in _walk(folder / name))
-                self._include(root, (one for one in found if _IN_PROMPT_FOLDER.fullmatch(one.name)))
+                self._include(root, _prompts_below(folder))
+        above = self.roots[0].parent
+        if not is_library_root(self.roots[0]) and (
+            self.roots[0].name == "src" or above == Path.cwd()
+        ):
+            for one in _prompts_below(above):
+                self.files[ABOVE + one.relative_to(above).as_posix()] = one
+
+
+def _prompts_below(folder: Path) -> Iterator[Path]:
+    found = (one for name in _PROMPT_FOLDERS for one in _walk(folder / name))
+    return (one for one in found if _IN_PROMPT_FOLDER.fullmatch(one.name))
+
+
+def _providers(module: str, distributions: Sequence[str]) -> list[str]:
+    """Return which of the distributions that share a namespace package have a module."""
+    while module:
+        starts = tuple(module.replace(".", "/") + end for end in "/.")
+        if found := [
+            one for one in distributions if any(at.startswith(starts) for at in _files_of(one))
+        ]:
+            return found
+        module = module.rpartition(".")[0]
+    return [*distributions]
+
+
+@cache
+def _files_of(distribution: str) -> list[str]:
+    return [str(one) for one in metadata.files(distribution) or ()]
+
+
+def is_installed(root: Path, top: str) -> bool:
+    """Return whether a top-level name belongs to a library. After `pip install --target`, one
+    folder has both libraries and the application."""
+    return is_library_root(root) or top.partition(".")[0] in _installed_in(root)
+
+
+@cache
+def _installed_in(root: Path) -> set[str]:
+    found = map(metadata.PathDistribution, root.glob("*.dist-info"))
+    return {file.parts[0].partition(".")[0] for one in found for file in one.files or ()} - {""}
 
 
 @cache
 def is_library_root(folder: Path) -> bool:
-    """Return whether a folder has the standard library or installed distributions."""
+    """Return whether a folder has only the standard library or installed distributions."""
     is_standard = any(
         folder.is_relative_to(sysconfig.get_path(at)) for at in ("stdlib", "platstdlib")
     )
     is_site = any(one in ("site-packages", "dist-packages") for one in folder.parts)
-    return is_standard or is_site or any(folder.glob("*.dist-info"))
+    return is_standard or is_site
 
 
 def _file_of(module: str) -> str:

@@ -4,6 +4,7 @@ signature counts. The cluster itself knows which releases are needed, and which 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
 from itertools import count
@@ -22,8 +23,8 @@ from agentnode.releases.archive import (
 )
 from agentnode.releases.own import OwnRelease
 from coord.client import Client, KeptRelease, NotFoundError, PermissionDeniedError
+from coord.client.diagnosis.releases import prefixes
 
-PREFIX: Final = "coord/releases/"
 _POLL_S: Final = 2.0
 _POLLS_PER_REVIEW: Final = 5
 
@@ -33,6 +34,7 @@ class Store:
 
     def __init__(self, client: Client, own: OwnRelease) -> None:
         self._client, self._own = client, own
+        self._prefixes = prefixes(client)  # that the worker may write
         self._name = own.archive.manifest.name
         self._manifests: dict[str, Manifest] = {}  # of needed releases with a valid signature
         self._read: dict[str, int] = {}  # the version of each blob that was last verified
@@ -43,24 +45,32 @@ class Store:
         self._log = get_logger("agentnode.releases")
 
     async def save(self) -> None:
-        """Store the worker's own release, unless it is there."""
-        stored = b""
-        with suppress(UnusableError):
-            stored = await download(self._client, self._name)
-            verified(stored, self._name, self._own.keys[:1])
-            return
-        signed = self._own.archive.signed(self._own.keys[0], stored)
-        await self._client.blobs.put(PREFIX + self._name, signed)
+        """Store the worker's own release, unless it is there. In a namespace, it goes under both
+        prefixes if the worker's role allows that, because other workers may know only one."""
+        for prefix in list(self._prefixes):
+            stored = b""
+            with suppress(UnusableError):
+                stored = await _download(self._client, prefix + self._name)
+                verified(stored, self._name, self._own.keys[:1])
+                continue
+            try:
+                signed = self._own.archive.signed(self._own.keys[0], stored)
+                await self._client.blobs.put(prefix + self._name, signed)
+            except PermissionDeniedError:
+                if len(self._prefixes) == 1:
+                    raise
+                self._prefixes.remove(prefix)
 
     async def load(self, name: str) -> Archive:
         """Return a release. Raises UnusableError, or CoordError if another try may succeed."""
         return verified(await download(self._client, name), name, self._own.keys)
 
-    async def lacks(self, name: str, task_type: str) -> bool:
-        """Return whether a release is known to have no such type. Its name vouches for that."""
+    async def lacks(self, name: str, queue: str, task_type: str) -> bool:
+        """Return whether a release is known to have no such task. Its name vouches for that."""
         with suppress(UnusableError):
-            stored = await download(self._client, name)
-            return task_type not in unverified(stored, name).manifest.types
+            known = self._manifests.get(name)
+            known = known or unverified(await download(self._client, name), name).manifest
+            return task_type not in known.types or queue not in known.queues
         return False
 
     def offer_types_of(self, manifest: Manifest) -> None:
@@ -103,8 +113,10 @@ class Store:
         return sorted((former - handled).union(*(one.types for one in self._started.values())))
 
     async def _review(self, needed: Sequence[KeptRelease], *, deletes: bool) -> None:
-        blobs = await self._client.blobs.list(PREFIX)
-        versions = {one.name.removeprefix(PREFIX): one.version for one in blobs}
+        versions = Counter[str]()  # summed over the copies of a release
+        for prefix in self._prefixes:
+            for blob in await self._client.blobs.list(prefix):
+                versions[blob.name.removeprefix(prefix)] += blob.version
         names = {self._name, *(one.name for one in needed)}
         self._manifests = {name: one for name, one in self._manifests.items() if name in names}
         self._read = {name: one for name, one in self._read.items() if name in names}
@@ -119,7 +131,7 @@ class Store:
             earlier = self._unneeded
             self._unneeded = {name: one for name, one in versions.items() if name not in names}
             for name, _ in sorted(earlier.items() & self._unneeded.items()):
-                if await self._client.blobs.delete(PREFIX + name):
+                if any([await self._client.blobs.delete(one + name) for one in self._prefixes]):
                     self._log.info("release deleted, because no run needs it", release=name)
 
     async def _renew(self, name: str) -> None:
@@ -134,20 +146,31 @@ class Store:
             if not is_signed(stored, keys[0]) and archive.manifest.is_related(
                 self._own.archive.manifest
             ):
-                await self._client.blobs.put(PREFIX + name, archive.signed(keys[0], stored))
+                for prefix in self._prefixes:
+                    await self._client.blobs.put(prefix + name, archive.signed(keys[0], stored))
 
 
 async def download(client: Client, name: str) -> bytes:
     """Return the blob of a release. Raises UnusableError, or CoordError that may pass."""
+    errors = []
+    for prefix in prefixes(client):
+        try:
+            return await _download(client, prefix + name)
+        except UnusableError as error:
+            errors.append(error)
+    raise errors[0]
+
+
+async def _download(client: Client, blob: str) -> bytes:
     stored = bytearray()
     try:
-        async with aclosing(client.blobs.stream(PREFIX + name)) as chunks:
+        async with aclosing(client.blobs.stream(blob)) as chunks:
             async for chunk in chunks:
                 stored += chunk
                 if len(stored) > MAX_STORED_BYTES:
                     raise UnusableError("its blob is larger than a release can be")
     except NotFoundError:
-        raise UnusableError(f"its blob {PREFIX}{name} was deleted") from None
+        raise UnusableError(f"its blob {blob} was deleted") from None
     except PermissionDeniedError as error:
         raise UnusableError(f"the worker may not read it: {error.message}") from None
     return bytes(stored)

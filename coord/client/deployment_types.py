@@ -10,6 +10,8 @@ from coord.common.records import dataclass
 # For the SDK: see `coord.core.tasks.releases`.
 RELEASES_LEVEL: Final = 11
 RELEASE_LABEL: Final = "coord/release"
+PINS_LEVEL: Final = 12
+PINS_LABEL: Final = "coord/pins-releases"
 STAYS_REASON: Final = "it continues on its release: "
 UNUSABLE_REASON: Final = "its release cannot continue it: "
 
@@ -45,7 +47,7 @@ class Deployment:
 
 @dataclass(frozen=True, slots=True)
 class KeptRelease:
-    """A copy of an application's source, which `agentnode run --keep-releases` has stored.
+    """A copy of an application's source, which a worker that pins or keeps releases has stored.
     `workers` counts those whose own code it is. `runs` counts the tasks and workflows that may
     still need it, because they are unfinished or can be retried."""
 

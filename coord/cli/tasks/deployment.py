@@ -86,7 +86,7 @@ async def retire(
     release: Release,
     undo: Annotated[bool, typer.Option("--undo", help="Allow the release again.")] = False,
 ) -> None:
-    """Keep workers from starting a kept release. Its runs park unless newer code fits them."""
+    """Keep workers from starting a release. Its runs park unless they can move to newer code."""
     async with cli.client() as client:
         await client.deployments.retire(release, undo=undo)
         found, releases = await client.deployments.list(), await client.deployments.releases()
@@ -168,9 +168,14 @@ async def unset(cli: Remote, version: Version) -> None:
 @remote(app, "move")
 async def move(
     cli: Remote,
-    source: Annotated[str, typer.Argument(metavar="FROM", help="Current version of the runs.")],
+    source: Annotated[
+        str, typer.Argument(metavar="FROM", help="Current version or release of the runs.")
+    ],
     target: Annotated[
-        str, typer.Argument(metavar="[TO]", help="New version of the runs.", show_default=False)
+        str,
+        typer.Argument(
+            metavar="[TO]", help="New version or release of the runs.", show_default=False
+        ),
     ] = "",
     unpin: Annotated[
         bool,
@@ -192,13 +197,15 @@ async def move(
         ),
     ] = "",
 ) -> None:
-    """Move existing runs to another version. Running attempts finish where they are."""
+    """Move existing runs to another version or release. Running attempts finish where they are.
+
+    A run tries its new release when it next wakes up, and stays where it was if it does not fit."""
     if bool(target) == unpin:
         raise CommandError("specify either a target version or --unpin", USAGE)
     async with cli.client() as client:
         await client.deployments.move(source, target, workflow_id=workflow_id, task_id=task_id)
-        found = await client.deployments.list()
-    _show(cli, found)
+        found, releases = await client.deployments.list(), await client.deployments.releases()
+    _show(cli, found, releases)
 
 
 def state_of(one: Deployment) -> str:

@@ -50,6 +50,7 @@ from coord.client import (
 )
 from coord.client.diagnosis.failures import has_failed
 from coord.client.diagnosis.locks import bulk_retry_notice
+from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
@@ -315,7 +316,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
             task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
         cause = await find_cause(client, task)
-        found = await with_stall(client, task_id, found)
+        found = await with_libraries(client, task_id, await with_stall(client, task_id, found))
         retries = await find_retries(client, task_id, found)
         counts_lost = await counts_lost_leases(client, [task] if task else [])
     if retries:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from coord.client import CoordError, RunChange, TaskFilter, TaskState
+from coord.client.diagnosis.releases import pinned_notice
 from coord.client.runs.locks import lock_entry
 from coord.client.tasks.parked import for_each
 
@@ -81,12 +82,13 @@ async def bulk_retry_notice(client: Client, where: TaskFilter) -> str:
         found = [one for one in (await for_each(ids[::-1], check))[0] if one]
     except CoordError:
         return ""
+    pinned = pinned_notice(page.tasks)
     if not found:
-        return ""
+        return pinned
     more = f" and {len(found) - _SHOWN_IDS} more" if len(found) > _SHOWN_IDS else ""
     unchecked = " Older tasks were not checked." if page.next_before else ""
     return (
         "These tasks have lost a lock to another holder, so they cannot continue in that block:"
         f" {', '.join(found[:_SHOWN_IDS])}{more}.{unchecked} Once a task is parked,"
-        f" `coord task resolve TASK {_REMEDY}"
-    )
+        f" `coord task resolve TASK {_REMEDY} {pinned}"
+    ).rstrip()

@@ -119,7 +119,8 @@ new level. The level never goes down.
     level 12  the locks and the retry of an interrupted attempt wait until it has stopped;
               the locks of named workspaces survive a restore;
               deleting a named blob needs a role in its namespace;
-              a reader can be deadlocked through a writer that is not the first in the queue
+              a reader can be deadlocked through a writer that is not the first in the queue;
+              runs are pinned to releases, and operators move them between releases
 
 Levels up to 11 are released, so their rules must not change.
 

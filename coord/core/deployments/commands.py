@@ -13,7 +13,7 @@ from coord.core.base.names import end_of
 from coord.core.base.refusal import Reason, Rejected, limit_exceeded, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Values
-from coord.core.deployments.moving import continue_moves, gang_of, has_moves
+from coord.core.deployments.moving import continue_moves, gang_of, has_moves, releases_of
 from coord.core.deployments.promotion import follow_shares
 from coord.core.deployments.state import (
     DeploymentTables,
@@ -27,7 +27,7 @@ from coord.core.domain import Chore, CommandSpec, Domain
 from coord.core.scheduling.versions import Version, version_in
 from coord.core.state import State
 from coord.core.tasks.errors import task_not_found
-from coord.core.tasks.releases import is_release
+from coord.core.tasks.releases import PINS_LEVEL, is_release
 from coord.core.workflows.operations.common import workflow_here
 from coord.core.workflows.state.tables import version_of
 
@@ -143,23 +143,40 @@ def _move_cost(state: State, namespace: str, command: MoveRuns) -> int:
 def _move_runs(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | Done:
     """Start a move. The revision in the reply names it until it has finished."""
     versions, source, target = tables.versions, command.source, command.target
-    if target and ctx.name(target) not in versions.known:
+    has_work = source in versions.uses.get(ctx.namespace, ())
+    is_version = has_work or ctx.name(source) in versions.known
+    of_releases = ctx.level >= PINS_LEVEL and not is_version and is_release(source)
+    if of_releases:
+        if refused := _check_releases(ctx, tables, command):
+            return refused
+    elif target and ctx.name(target) not in versions.known:
         return _version_not_found(target)
-    root = _root(ctx, tables, command)
+    root = _root(ctx, tables, command, of_releases)
     if isinstance(root, Rejected):
         return root
-    has_work = source in versions.uses.get(ctx.namespace, ())
-    if not root and not has_work and ctx.name(source) not in versions.known:
+    if not (root or is_version or of_releases):
         return _version_not_found(source)
     if len(tables.moves) >= _MAX_MOVES:
         return limit_exceeded("unfinished_moves_between_versions", _MAX_MOVES)
     revision = ctx.next_revision()
-    tables.moves.insert(revision, Move(ctx.namespace, source, target, root, root))
+    tables.moves.insert(revision, Move(ctx.namespace, source, target, root, root, of_releases))
     ctx.expiries_left -= continue_moves(ctx, tables, ctx.expiries_left // 2)
     return Done(revision)
 
 
-def _root(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | int:
+def _check_releases(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | None:
+    releases = tables.tasks.releases
+    needed = releases.needed.get(ctx.namespace, ())
+    for name in filter(None, (command.source, command.target)):
+        is_retired = name == command.target and ctx.name(name) in releases.retired
+        if is_retired or not (name in needed or releases.worker_of(ctx.namespace, name)):
+            return refuse(Reason.VERSION_NOT_FOUND, ("of", _RELEASE), ("version", name))
+    return None
+
+
+def _root(
+    ctx: Context, tables: DeploymentTables, command: MoveRuns, of_releases: bool
+) -> Rejected | int:
     """Return the serial of the only run that is to move; 0 if all are."""
     if command.workflow_id:
         workflow = workflow_here(ctx, tables.flows, command.workflow_id)
@@ -173,6 +190,9 @@ def _root(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected
         serial, actual = gang_of(task) or task.serial, version_in(task.needs)
     else:
         return 0
+    if of_releases:
+        release, target = releases_of(tables, ctx.namespace, serial)
+        actual = target if target == command.source else release
     if actual != command.source:
         return _other_version_of_run(command.workflow_id or command.task_id, actual, command.source)
     return serial
@@ -233,6 +253,7 @@ RETIRE: Final = CommandSpec(
 
 # ---- refusals and their messages
 
+_RELEASE: Final = "release"
 _OTHER_VERSION: Final = "other_version"
 _VERSION_OF_RUN: Final = "version_of_run"
 
@@ -247,6 +268,10 @@ def _not_found(values: Values) -> str:
         f"unknown version {values['version']!a}: start a worker with that version first; `coord "
         "deployment list` shows the known versions"
     )
+
+
+def _no_release(values: Values) -> str:
+    return f"release {values['version']!a} is unknown or retired: see `coord deployment list`"
 
 
 def _no_other_version(version: str) -> Rejected:
@@ -283,6 +308,7 @@ DEPLOYMENTS: Final = Domain(
     size=tables_size,
     sentences={
         Reason.VERSION_NOT_FOUND: _not_found,
+        (Reason.VERSION_NOT_FOUND, _RELEASE): _no_release,
         (Reason.INVALID_ARGUMENT, _OTHER_VERSION): _no_other,
         (Reason.INVALID_ARGUMENT, _VERSION_OF_RUN): _other_of_run,
     },

@@ -1,4 +1,4 @@
-"""Moves of runs from one version to another.
+"""Moves of runs from one version or release to another.
 
 A move visits tasks and workflows in the order of their serials, a part in each entry, until it has
 caught up with the newest. Whatever a run creates before its turn has a larger serial, so nothing is
@@ -12,9 +12,12 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.deployments.state import DeploymentTables, Move
 from coord.core.scheduling.versions import version_in
+from coord.core.tasks.parking import parked_reason
+from coord.core.tasks.pinning import is_pinned, set_pin
 from coord.core.tasks.records import Task
+from coord.core.tasks.releases import ANY_RELEASE, PINNED
 from coord.core.tasks.states import COMPLETED
-from coord.core.tasks.versioning import repin
+from coord.core.tasks.versioning import offer_again, repin
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import set_version
 
@@ -44,7 +47,9 @@ def _continue(ctx: Context, tables: DeploymentTables, revision: int, max_steps: 
             move.next = serial
             return max_steps
         rows += 1
-        if task is None:
+        if move.of_releases:
+            is_pinned = _visit_release(ctx, tables, move, serial)
+        elif task is None:
             is_pinned = _visit_workflow(tables, move, serial)
         else:
             is_pinned = _visit_task(ctx, tables, move, task)
@@ -85,6 +90,41 @@ def _visit_workflow(tables: DeploymentTables, move: Move, serial: int) -> bool:
     is_final = workflow.state is WorkflowState.COMPLETED and not workflow.parent[0]
     if not is_final and _is_in_run(tables, move, serial):
         set_version(tables.flows, workflow, move.target)
+    return True
+
+
+def releases_of(tables: DeploymentTables, namespace: str, serial: int) -> tuple[str, str]:
+    """Return the release of a task or an outermost workflow, and the one that it is moving to."""
+    task, lineage = tables.tasks.tasks.get(serial), tables.tasks.releases.workflows.get(serial)
+    if task is not None and task.queue[0] == namespace:
+        return task.release, (task.pin or PINNED).target
+    return (
+        (lineage.release, lineage.target)
+        if lineage and lineage.namespace == namespace
+        else ("", "")
+    )
+
+
+def _visit_release(ctx: Context, tables: DeploymentTables, move: Move, serial: int) -> bool:
+    """Give a task or a workflow of the source release its target. One that is not pinned goes to
+    the next worker, which may be unable to run a pinned task."""
+    if move.source not in releases_of(tables, move.namespace, serial):
+        return False
+    if not _is_in_run(tables, move, serial):
+        return True
+    tasks, target = tables.tasks, move.target or ANY_RELEASE
+    if (lineage := tasks.releases.workflows.get(serial)) is not None:
+        tasks.releases.drop_workflow(serial)
+        if lineage.types:
+            tasks.releases.adopt_workflow(serial, lineage._replace(target=target))
+    elif tasks.tasks[serial].state is not COMPLETED:
+        task = tasks.tasks.edit(serial)
+        pin = (task.pin or PINNED)._replace(target=target if is_pinned(task) else ANY_RELEASE)
+        is_behind = task.is_behind and task.lease is not None  # its attempt stays where it is
+        set_pin(ctx, tasks, task, task.release, pin)
+        task.is_behind = is_behind
+        if parked_reason(task):
+            offer_again(ctx, tasks, task)
     return True
 
 

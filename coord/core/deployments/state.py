@@ -35,6 +35,7 @@ class Move:
     target: str
     root: int
     next: int
+    of_releases: bool = False  # from level 12 on
 
 
 class DeploymentTables:
@@ -78,7 +79,7 @@ def tables_size(tables: DeploymentTables) -> int:
 
 
 def _encode(revision: int, move: Move) -> Row:
-    return (revision, *astuple(move))
+    return (revision, *astuple(move)[: None if move.of_releases else -1])
 
 
 def _decode(row: GivenRow) -> tuple[int, Move]:
@@ -95,7 +96,7 @@ def _count_uses(tables: DeploymentTables, versions: Versions, releases: Releases
         if task.needs is not None and not task.finished:
             versions.count(task.queue[0], version_in(task.needs), tasks=1)
     for lineage in tables.tasks.releases.workflows.values():
-        releases.add(lineage.namespace, lineage.release, 1)
+        releases.count_workflow(lineage, 1)
     for workflow in tables.flows.workflows.values():
         if workflow.version and workflow.state not in TERMINAL:
             versions.count(workflow.name[0], workflow.version, workflows=1)
@@ -114,7 +115,7 @@ def rebuild(ctx: Context, tables: DeploymentTables) -> None:
 def check(state: State) -> None:
     tables: DeploymentTables = state.parts["deployments"]
     versions, counted = tables.versions, Versions()
-    releases = Releases(tables.tasks.sessions)
+    releases = Releases(tables.tasks.scheduling)
     _count_uses(tables, counted, releases)
     invariant(releases.needed == tables.tasks.releases.needed, "uses of releases", releases.needed)
     for serial in tables.tasks.releases.workflows:

@@ -32,11 +32,13 @@ from coord.core.tasks.parking import (
     is_foreign,
     parked_reason,
 )
+from coord.core.tasks.pinning import is_pinned
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.releases import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 
@@ -60,8 +62,9 @@ class Explanation(NamedTuple):
     that is pinned to a version without workers has VERSION. While a restored cluster is on
     hold, every unfinished task has CLUSTER_ON_HOLD. A task inside `ctx.lock` has HOLDS_LOCK or
     LOCK_LOST, or WAITING while it is in the lock's queue. LOCK_TAKEN follows LOCK_LOST once the
-    lock has had another holder. A task whose code is kept has RELEASE. A task whose retry or locks
-    wait for a worker has STOPPING, and one whose worker gave up that wait has STOP_ERROR."""
+    lock has had another holder. A task whose code is kept has RELEASE, and PINNED if it
+    cannot leave that release. A task whose retry or locks wait for a worker has STOPPING, and
+    one whose worker gave up that wait has STOP_ERROR."""
 
     state: TaskState
     summary: str
@@ -206,6 +209,18 @@ def _release(state: State, task: Task, workers: list[int]) -> list[tuple[str, st
     if not task.release or task.state is TaskState.COMPLETED:
         return []
     releases = state.task_tables.releases
+    if task.pin is not None and is_pinned(task):
+        said = f"it is pinned to release {task.release}"
+        if task.pin.target:
+            return [("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there")]
+        if task.finished or parked_reason(task):
+            scope = f"--task {task.task_id}" if task.flow is None else "--workflow ID"
+            said += (
+                f", so a fix in the code needs `coord deployment move {task.release} NEW {scope}`"
+            )
+        elif workers and not any(releases.of_session(one, PINS_LABEL) for one in workers):
+            said += ", so it needs a worker with --pin-releases"
+        return [("RELEASE", ""), ("PINNED", said)]
     if (task.queue[0], task.release) in releases.retired:
         return [
             ("RELEASE", f"its release {task.release} is retired, so it needs newer code to fit")

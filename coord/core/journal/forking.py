@@ -49,6 +49,7 @@ from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.admitting import Submitted, admit
 from coord.core.tasks.lifecycle.inheriting import note_inherited
 from coord.core.tasks.lifecycle.origins import Kind, Origin
+from coord.core.tasks.pinning import set_pin
 from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
@@ -163,10 +164,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     _inherit(ctx, tables, source, fork, copied)
     has_calls = any(entry.attempt for entry in copied)  # signals alone belong to no dialect
     fork.dialect = source.dialect if has_calls else ""
-    if command.payload is None and (has_calls or source.is_bound):
-        tables.tasks.releases.assign(fork, source.release, is_bound=source.is_bound)
-    else:
-        tables.tasks.releases.assign(fork, "")
+    _inherit_release(ctx, tables, source, fork, has_calls, command.payload is None)
     if fork.journal_size:  # its first worker gets the journal like one that takes over a task
         fork.token = token
         fork.last_attempt = LastAttempt("", 0, ctx.wall_ms, f"forked from {command.task_id}")
@@ -241,6 +239,24 @@ def _check_approvals(
                 ("user", ctx.caller.user),
             )
     return None
+
+
+def _inherit_release(
+    ctx: Context,
+    tables: JournalTables,
+    source: Task,
+    fork: Task,
+    has_calls: bool,
+    same_payload: bool,
+) -> None:
+    if source.pin is not None:
+        stays = has_calls or (same_payload and source.serial in tables.tasks.family.links)
+        release, pin = (source.release, source.pin) if stays else ("", None)
+        set_pin(ctx, tables.tasks, fork, release, pin)
+    elif same_payload and (has_calls or source.is_bound):
+        tables.tasks.releases.assign(fork, source.release, is_bound=source.is_bound)
+    else:
+        tables.tasks.releases.assign(fork, "")
 
 
 def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:

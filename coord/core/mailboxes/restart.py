@@ -34,6 +34,7 @@ from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
 from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.mail import REPLY, RESTARTED, Restart
+from coord.core.tasks.pinning import loosen
 from coord.core.tasks.records import LastAttempt, Lease, Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.tasks.versioning import clear_rejections
@@ -80,6 +81,7 @@ def restart_task(
         add_entry(ctx, tables, task, entry)
     tasks.releases.note_progress(ctx.level, task)
     task.is_bound = False
+    loosen(ctx, tasks, task)
     lease.result = Result.SUCCESS  # for limits, the run was an attempt that has ended well
     end_attempt(ctx, task)
     clear_rejections(ctx, tasks, task)

@@ -15,6 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.table import Row
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.releases import Lineage
 from coord.core.tasks.spec import TaskSpec
 
 MAP_ITEM_US: Final = 2  # the cost of one item for a map
@@ -168,6 +169,14 @@ class Flows(Protocol):
 
     def version_of(self, task: Task) -> str:
         """Return the version of the task's workflow; "" if it has none."""
+        ...
+
+    def lineage_of(self, task: Task) -> Lineage | None:
+        """Return the release that the task's workflow passes on."""
+        ...
+
+    def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
+        """Give the outermost workflow around a task a release, unless it has one."""
         ...
 
     def pin(self, task: Task, version: str) -> int:

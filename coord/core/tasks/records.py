@@ -106,6 +106,14 @@ class Wait(NamedTuple):
     keeps: bool
 
 
+class ReleasePin(NamedTuple):
+    """The state of a pinned task: see `coord.core.tasks.pinning`."""
+
+    target: str = ""  # the release that its next claim will try
+    former: str = ""  # the release to which it returns if it does not fit its present one
+    is_new: bool = False  # it has recorded no call since its first claim or its restart
+
+
 class FlowPlace(NamedTuple):
     """The place of a task in a workflow: the serial of the workflow, the place of the node, and
     which of the tasks of the node it is: 0, or the number within a map. One that compensates has
@@ -196,6 +204,7 @@ class Task:
     is_behind: bool = False  # likewise
     is_bound: bool = False  # likewise
     stop_error: str = ""  # see `coord.core.tasks.attempts.stopping`; from level 12 on
+    pin: ReleasePin | None = None  # from level 12 on
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -232,8 +241,9 @@ def encode_task(_: int, t: Task) -> Row:
         if is_marked:
             cached = (t.cache_key, t.cached_from, *(t.unshared or ())) if t.cache_key else None
             row = (*row, spending, t.trace, cached)
-            if t.stop_error:
-                return (*row, t.dialect, t.release, t.is_behind, t.is_bound, t.stop_error)
+            if t.stop_error or t.pin:
+                row = (*row, t.dialect, t.release, t.is_behind, t.is_bound, t.stop_error)
+                return (*row, tuple(t.pin)) if t.pin else row
             if t.release:
                 row = (*row, t.dialect, t.release, t.is_behind)
                 return (*row, True) if t.is_bound else row
@@ -411,6 +421,7 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
         task.release, task.is_behind = _shared(row[38]), row[39]
         task.is_bound = len(row) > 40 and row[40]
         task.stop_error = row[41] if len(row) > 41 else ""
+        task.pin = _shared(ReleasePin(*row[42])) if len(row) > 42 else None
 
 
 def share_fields(task: Task) -> None:

@@ -10,7 +10,7 @@ then *behind*: such workers run it with the code of its release, until it next w
 retried. Its children are *bound* to that release: their arguments may mean something else to newer
 code, which no replay can detect, so workers return them after every wait too. A restart or an
 operator's decision ends that. Scheduling is not involved, and the cluster never reads the
-source."""
+source. `coord.core.tasks.pinning` has the rules for workers that pin releases."""
 
 from __future__ import annotations
 
@@ -19,18 +19,24 @@ from typing import Final
 from coord.common.records import NamedTuple
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.sessions.state import SessionTables
-from coord.core.tasks.records import Task
+from coord.core.scheduling.state import SchedulingTables
+from coord.core.tasks.records import ReleasePin, Task
 from coord.core.tasks.states import COMPLETED
 
 RELEASES_LEVEL: Final = 11
 RELEASE_LABEL: Final = "coord/release"
+PINS_LEVEL: Final = 12
+PINS_LABEL: Final = "coord/pins-releases"
+ANY_RELEASE: Final = "*"  # as the target of a pin: that of the next worker
+PINNED: Final = ReleasePin()
 # These begin the reasons with which a worker returns a task to its release, or takes it from there.
 STAYS_REASON: Final = "it continues on its release: "
 UNUSABLE_REASON: Final = "its release cannot continue it: "
 
 _NAME_CHARS: Final = 16
 _KINDS: Final = frozenset({"step", "effect", "wait"})
+_OPEN_WAITS: Final = ("pending;", "deadline;")
+_RETIRED: Final = "an operator has retired it"
 
 
 class Fallback(NamedTuple):
@@ -44,21 +50,24 @@ class Fallback(NamedTuple):
 
 class Lineage(NamedTuple):
     """The release that a new task inherits. With the `session_id` of its parent's worker, that
-    holds only for the types that this worker handles: others belong to another application."""
+    holds only for the types that this worker handles: others belong to another application. A
+    pinned lineage lists those `types` itself, and has the `target` of an operator's move."""
 
     namespace: str
     release: str
     is_bound: bool
     session_id: int = 0
+    types: tuple[str, ...] = ()
+    target: str = ""
 
 
 class Releases:
     """The retired releases, those of workflows, and how many runs may still need each."""
 
-    __slots__ = ("_sessions", "needed", "retired", "workflows")
+    __slots__ = ("_live", "_live_version", "_scheduling", "needed", "retired", "workflows")
 
-    def __init__(self, sessions: SessionTables) -> None:
-        self._sessions = sessions
+    def __init__(self, scheduling: SchedulingTables) -> None:
+        self._scheduling = scheduling
         # The revision of each retirement. `coord.core.deployments` lists both tables.
         self.retired: Table[Name, int] = Table("retired_releases", _encode, _decode, place=715)
         # By the serials of outermost workflows that may still create tasks.
@@ -67,92 +76,144 @@ class Releases:
         )
         # ---- derived
         self.needed: dict[str, dict[str, int]] = {}  # by namespace and release; never 0
+        self._live: dict[Name, int] = {}
+        self._live_version = -1
 
     def count(self, task: Task, change: int) -> None:
         """Count a task for its release. Only a completed task can never run again."""
         if task.release and task.state is not COMPLETED:
-            self.add(task.queue[0], task.release, change)
+            pin = task.pin or PINNED
+            self._add(task.queue[0], (task.release, pin.target, pin.former), change)
 
-    def add(self, namespace: str, release: str, runs: int) -> None:
-        """Change the number of runs that may need a release."""
+    def count_workflow(self, lineage: Lineage, change: int) -> None:
+        """Count a workflow for its release."""
+        self._add(lineage.namespace, (lineage.release, lineage.target), change)
+
+    def _add(self, namespace: str, releases: tuple[str, ...], runs: int) -> None:
         counts = self.needed.setdefault(namespace, {})
-        counts[release] = counts.get(release, 0) + runs
-        if not counts[release]:
-            del counts[release]
-            if not counts:
-                del self.needed[namespace]
+        for release in filter(is_release, dict.fromkeys(releases)):
+            counts[release] = counts.get(release, 0) + runs
+            if not counts[release]:
+                del counts[release]
+        if not counts:
+            del self.needed[namespace]
 
     def adopt_workflow(self, serial: int, lineage: Lineage | None) -> None:
         """Give an outermost workflow a release, unless it has one."""
         if lineage is not None and serial not in self.workflows:
             self.workflows.insert(serial, lineage._replace(session_id=0))
-            self.add(lineage.namespace, lineage.release, 1)
+            self.count_workflow(lineage, 1)
 
     def drop_workflow(self, serial: int) -> None:
         """Note that a workflow no longer needs its release."""
         if serial in self.workflows:
-            lineage = self.workflows.remove(serial)
-            self.add(lineage.namespace, lineage.release, -1)
+            self.count_workflow(self.workflows.remove(serial), -1)
 
     def lineage(self, level: int, task: Task) -> Lineage | None:
         """Return what the holder of a task passes on to the runs that it creates."""
         release = self.running(level, task)
         if not release or task.lease is None:
             return None
+        if pin := self.held_pin(task):
+            types = self.types_of(task.lease.session_id) or (task.type,)
+            return Lineage(task.queue[0], release, False, types=types, target=pin.target)
         # During a rolling deploy, a worker of the earlier release itself may be the holder.
         is_bound = release == task.release and (task.is_behind or task.is_bound)
         return Lineage(task.queue[0], release, is_bound, task.lease.session_id)
 
-    def assign(self, task: Task, release: str, *, is_bound: bool = False) -> None:
+    def assign(
+        self, task: Task, release: str, *, is_bound: bool = False, pin: ReleasePin | None = None
+    ) -> None:
         """Change the release of a task, which comes from `edit`."""
         self.count(task, -1)
-        task.release, task.is_behind, task.is_bound = release, is_bound, is_bound
+        task.release, task.is_behind, task.is_bound, task.pin = release, is_bound, is_bound, pin
         self.count(task, 1)
 
-    def of_session(self, session_id: int) -> str:
-        """Return the release of a worker, or "" if it keeps none."""
-        for name, value in self._sessions.sessions[session_id].labels:
-            if name == RELEASE_LABEL and is_release(value):
+    def of_session(self, session_id: int, label: str = RELEASE_LABEL) -> str:
+        """Return the release of a worker, or "" if it keeps none or, with PINS_LABEL, pins none."""
+        for name, value in self._scheduling.sessions.sessions[session_id].labels:
+            if name == label and is_release(value):
                 return value
         return ""
+
+    def types_of(self, session_id: int) -> tuple[str, ...]:
+        """Return the task types that a worker names."""
+        worker = self._scheduling.workers.get(session_id)
+        return tuple(filter(None, worker.types)) if worker else ()
+
+    def worker_of(self, namespace: str, release: str) -> int:
+        """Return the newest connected worker whose own code is this release, or 0."""
+        sessions, workers = self._scheduling.sessions, self._scheduling.workers
+        if self._live_version != sessions.workers_version:
+            self._live_version = sessions.workers_version
+            self._live = {
+                (sessions.sessions[one].namespace, own): one
+                for one in sorted(workers)
+                if workers[one].types and (own := self.of_session(one))
+            }
+        return self._live.get((namespace, release), 0)
+
+    def held_pin(self, task: Task) -> ReleasePin | None:
+        """Return the pin of a task if its holder is a worker that pins releases."""
+        is_held = task.pin and task.lease and self.of_session(task.lease.session_id, PINS_LABEL)
+        return task.pin if is_held else None
 
     def running(self, level: int, task: Task) -> str:
         """Return the release with which a task's holder runs it."""
         if task.lease is None or level < RELEASES_LEVEL:
             return ""
         own = self.of_session(task.lease.session_id)
-        return task.release if own and task.is_behind else own
+        return task.release if own and (task.is_behind or self.held_pin(task)) else own
 
     def note_progress(self, level: int, task: Task) -> None:
         """Give a task the release with which its holder has just advanced it."""
         release = self.running(level, task)
         if release != task.release:
             self.assign(task, release)
+        elif task.pin and (task.pin.former or task.pin.is_new):
+            self.assign(task, release, pin=ReleasePin(task.pin.target))
 
     def note_entry(self, level: int, task: Task, key: str, marks: str) -> None:
         """Do the same if the holder's new journal entry records a call. A replay that does not fit
         also writes entries, but only about itself."""
-        if self.running(level, task) != task.release and (marks or _is_call(key)):
+        if task.pin and (task.pin.former or task.pin.is_new):
+            is_news = not key.partition("\x1f")[2].startswith(_OPEN_WAITS)
+        else:
+            is_news = self.running(level, task) != task.release
+        if is_news and (marks or _is_call(key)):
             self.note_progress(level, task)
 
-    def fallback(self, level: int, task: Task) -> Fallback | None:
+    def fallback(self, level: int, task: Task, *, is_child: bool = False) -> Fallback | None:
         """Return the earlier release with which the holder of a task can run it, if any."""
         if not task.release or task.lease is None or level < RELEASES_LEVEL:
             return None
-        if self.of_session(task.lease.session_id) in ("", task.release):
+        namespace, own = task.queue[0], self.of_session(task.lease.session_id)
+        problem = _RETIRED if (namespace, task.release) in self.retired else ""
+        if pin := self.held_pin(task):
+            may_return = bool(pin.former) and (namespace, pin.former) not in self.retired
+            if own != task.release:
+                return Fallback(task.release, True, problem, not may_return)
+            return Fallback(pin.former, False, "", False) if may_return else None
+        if own in ("", task.release):
             return None
         returned = (task.last_attempt and task.last_attempt.returned) or ""
-        problem = ""
-        if (task.queue[0], task.release) in self.retired:
-            problem = "an operator has retired it"
-        elif returned.startswith(UNUSABLE_REASON) and not task.is_behind:
+        is_bound = task.is_bound
+        if is_child and not (is_bound or problem):
+            # Releases have no order. If two overlap, the holder's may be the older one.
+            has_overlapped = task.lease.session_id < task.serial and not task.journal_size
+            is_bound = has_overlapped or self.worker_of(namespace, task.release) > 0
+        if not problem and returned.startswith(UNUSABLE_REASON) and not task.is_behind:
             problem = returned.removeprefix(UNUSABLE_REASON)
-        return Fallback(task.release, task.is_behind, problem, task.is_bound)
+        return Fallback(task.release, task.is_behind, problem, is_bound)
 
     def note_return(self, level: int, task: Task, reason: str) -> bool:
         """Follow the reason with which a holder returns a task. Return whether the task stays with
         its release or leaves it, which says nothing about the workers that have rejected it."""
         if self.fallback(level, task) is None:
+            return False
+        if pin := self.held_pin(task):
+            if pin.former and reason.startswith((STAYS_REASON, UNUSABLE_REASON)):
+                self.assign(task, pin.former, pin=pin._replace(former=""))
             return False
         was_behind = task.is_behind
         if reason.startswith((STAYS_REASON, UNUSABLE_REASON)):
@@ -175,11 +236,12 @@ def _encode(name: Name, revision: int) -> Row:
 
 
 def _encode_workflow(serial: int, lineage: Lineage) -> Row:
-    return (serial, *lineage[:3])
+    return (serial, *(lineage if lineage.types else lineage[:3]))
 
 
 def _decode_workflow(row: GivenRow) -> tuple[int, Lineage]:
-    return row[0], Lineage(*row[1:])
+    lineage = Lineage(*row[1:])
+    return row[0], lineage._replace(types=tuple(lineage.types))
 
 
 def _decode(row: GivenRow) -> tuple[Name, int]:

@@ -141,7 +141,7 @@ class TaskTables:
         self.cache = ResultCache()  # and `coord.core.cache` these
         self.prefixes = OwnedPrefixes()  # and `coord.core.fences` this one
         self.events = QueueEvents()  # and `coord.core.events` these
-        self.releases = Releases(sessions)  # and `coord.core.deployments` this one
+        self.releases = Releases(scheduling)  # and `coord.core.deployments` this one
         self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace

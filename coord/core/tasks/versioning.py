@@ -97,10 +97,10 @@ def repin(ctx: Context, tables: TaskTables, task: Task, version: str) -> None:
     if not task.finished:
         tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
         tables.scheduling.versions.count(task.queue[0], version, tasks=1)
-    _replace_needs(ctx, tables, task, with_version(task.needs, version))
+    replace_needs(ctx, tables, task, with_version(task.needs, version))
 
 
-def _replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | None) -> None:
+def replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | None) -> None:
     """Give a task needs that differ only in which workers suit it. `task` comes from `edit`."""
     queue, needs = tables.queues.edit(task.queue), needs and tables.share_needs(needs)
     if not task.finished:
@@ -131,7 +131,7 @@ def reject(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str
     )
     if len(found.codes) > _MAX_CODES or len(found.sessions) > _MAX_SESSIONS or not has_room:
         return _FALLBACK_DELAY_MS
-    _replace_needs(ctx, tables, task, needs)
+    replace_needs(ctx, tables, task, needs)
     return 0
 
 
@@ -155,7 +155,7 @@ def _with_worker(tables: TaskTables, earlier: Rejections, session_id: int) -> Re
 def clear_rejections(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Let every worker try a task again."""
     if rejections_of(task) is not None:
-        _replace_needs(ctx, tables, task, with_rejections(task.needs, None))
+        replace_needs(ctx, tables, task, with_rejections(task.needs, None))
 
 
 def offer_again(ctx: Context, tables: TaskTables, task: Task) -> None:

@@ -31,6 +31,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.client.diagnosis.failures import Failure, diagnose_failure
+from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
 from coord.client.diagnosis.stalls import with_stall
@@ -186,6 +187,7 @@ class _Walk:
             task = await self._client.tasks.get(task, omit_payload=True, omit_large=True)
         why = await self._client.tasks.explain(task.task_id)
         why = await with_stall(self._client, task.task_id, why)
+        why = await with_libraries(self._client, task.task_id, why)
         retries = await find_retries(self._client, task.task_id, why)
         texts = [summary_with(why, retries), *[one.summary for one in retries]]
         link = Link(

@@ -17,6 +17,8 @@ from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.flows import Halt
 from coord.core.tasks.lifecycle.ending import cancel
+from coord.core.tasks.mail import mailbox_in
+from coord.core.tasks.pinning import loosen
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
 from coord.core.tasks.states import READY, SUSPENDED
@@ -34,7 +36,10 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     queue, token = tables.queues.edit(task.queue), task.token
     task.given_back = None
     task.dialect = lease.dialect or task.dialect  # the end of the wait will be in its journal
-    tables.releases.note_progress(ctx.level, task)
+    if task.pin is not None and task.pin.is_new and any(map(mailbox_in, wait.names)):
+        loosen(ctx, tables, task)
+    else:
+        tables.releases.note_progress(ctx.level, task)
     task.is_behind = False  # the newest code gets the first try when the wait has ended
     lease.result = Result.RETURNED  # it costs nothing yet; whoever ends the attempt settles it
     leave(ctx, tables, queue, task)

@@ -56,7 +56,8 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
         return
     if task.flow is not None and tables.flows.may_have_used_board(task):
         return
-    key: EntryKey = (call[0], call[1], call[2], call[3], version_in(task.needs))
+    code = task.release if tables.releases.held_pin(task) else version_in(task.needs)
+    key: EntryKey = (call[0], call[1], call[2], call[3], code)
     expires_at_ms = ctx.now_ms + task.options.cache_ms
     if key in cache.entries:  # a short `cache_ms` does not shorten what another task asked for
         expires_at_ms = max(expires_at_ms, cache.entries[key].expires_at_ms)

@@ -30,9 +30,11 @@ from coord.core.tasks.cache.state import (
 from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
+from coord.core.tasks.pinning import late_lineage
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.releases import PINS_LEVEL, Lineage
 from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import leave, wait_or_ready
@@ -123,16 +125,26 @@ def _has_entry(tables: TaskTables, task: Task) -> bool:
 
 def _find(ctx: Context, tables: TaskTables, task: Task) -> EntryKey | None:
     """Return an entry from code that might run the task now. A task without a version accepts any
-    version that has workers."""
+    version that has workers. A pinned release counts as a version."""
     entries, versions = tables.cache.entries, tables.scheduling.versions
     wanted = version_in(task.needs) or late_version(tables, task)
+    if task.pin is not None:
+        wanted = task.pin.target or task.release
+    elif lineage := late_lineage(tables, task):
+        wanted = lineage.target or lineage.release
     keys = entries.keys_between(*span_of(task.queue, task.type, task.cache_key))
     for key in islice(keys, MAX_VERSIONS):
         version = key[4]
-        is_live = not wanted and versions.use_of(key[0], version).workers > 0
+        is_live = not wanted and (
+            versions.use_of(key[0], version).workers or _pinning_worker(ctx, tables, key)
+        )
         if (version == wanted or is_live) and _suits(ctx, tables, task, entries[key]):
             return key
     return None
+
+
+def _pinning_worker(ctx: Context, tables: TaskTables, key: EntryKey) -> int:
+    return tables.releases.worker_of(key[0], key[4]) if ctx.level >= PINS_LEVEL else 0
 
 
 def _suits(ctx: Context, tables: TaskTables, task: Task, entry: Entry) -> bool:
@@ -148,8 +160,12 @@ def _complete(ctx: Context, tables: TaskTables, queue: Queue, task: Task, key: E
     entry, owner = tables.cache.entries[key], task.serial
     if task.flow is not None:
         owner = task.flow.workflow
-        if key[4] and not version_in(task.needs):  # as if a worker of that version had claimed it
-            tables.flows.pin(task, key[4])
+        if key[4] and not (version_in(task.needs) or task.pin or late_lineage(tables, task)):
+            # Pin the workflow as if a worker with that code had claimed the task.
+            if types := tables.releases.types_of(_pinning_worker(ctx, tables, key)):
+                tables.flows.adopt_release(task, Lineage(key[0], key[4], False, types=types))
+            else:
+                tables.flows.pin(task, key[4])
         tables.flows.commit(ctx, task, Lease(0, _ACTOR, 0, 0, 0, 0), entry.commit)
     result = task.result = ctx.refs.hold(key[0], entry.result)
     if entry.content != DELETED and isinstance(result, bytes):

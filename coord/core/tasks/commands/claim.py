@@ -23,9 +23,11 @@ from coord.core.tasks.attempts.suspension import halt_at_claim, is_halted
 from coord.core.tasks.commands.shared import LIMIT_KEY_US
 from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.parking import DIALECTS_LEVEL
+from coord.core.tasks.pinning import follow_workflow, late_lineage, pin_at_claim
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
+from coord.core.tasks.releases import PINS_LEVEL
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import claim, is_overdue
 from coord.core.tasks.versioning import late_version, pin_late, pin_to_holder
@@ -130,7 +132,8 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
             waits = (task.cache_key and tables.cache.awaits_offer(task)) or (
                 task.options.early and awaits_options(tables, task)
             )
-            if waits or is_halted(tables, task) or (has_versions and late_version(tables, task)):
+            is_late = (has_versions and late_version(tables, task)) or late_lineage(tables, task)
+            if waits or is_late or is_halted(tables, task):
                 if waits or not _divert(ctx, tables, task):
                     break
                 continue
@@ -149,10 +152,12 @@ def assigns_tasks(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
 
 
 def _divert(ctx: Context, tables: TaskTables, task: Task) -> bool:
-    """Have a ready task follow its workflow, which is halted or has been pinned to a version.
+    """Have a ready task follow its workflow, which is halted or has been pinned since.
     Return False if this entry has done enough."""
     if is_halted(tables, task):
         return halt_at_claim(ctx, tables, task)
+    if lineage := late_lineage(tables, task):
+        return follow_workflow(ctx, tables, task, lineage)
     return pin_late(ctx, tables, task, late_version(tables, task))
 
 
@@ -202,6 +207,8 @@ def hand_out(
     token = claim(ctx, tables, queue, task, lease)
     if tables.scheduling.versions.exist:
         pin_to_holder(ctx, tables, task, lease)
+    if ctx.level >= PINS_LEVEL:
+        pin_at_claim(ctx, tables, task, lease)
     return (task_id_of(task.serial), token, task.attempt, ttl_ms)
 
 

@@ -46,6 +46,7 @@ from coord.core.tasks.commands.claim import (
 from coord.core.tasks.commands.shared import named_queue, queue_in
 from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.legacy import CALLER_FIRST_LEVEL, claim_digest
+from coord.core.tasks.pinning import follow_workflow, late_lineage
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.tables import TaskTables
@@ -284,6 +285,8 @@ class _Match:
             return halt_at_claim(self._ctx, self._tables, task)
         if self._tables.scheduling.versions.exist and (version := late_version(self._tables, task)):
             return pin_late(self._ctx, self._tables, task, version)
+        if lineage := late_lineage(self._tables, task):
+            return follow_workflow(self._ctx, self._tables, task, lineage)
         size, guests = claim_size(self._ctx.level, self._tables, task), self._guests
         roomy = [one for one in able if guests[one.position].room >= size or not one.taken]
         if roomy:

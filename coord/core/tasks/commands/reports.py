@@ -55,6 +55,7 @@ from coord.core.tasks.lifecycle.ending import end, lose_hedge, win_hedge
 from coord.core.tasks.lifecycle.hedges import hedged_callers, winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.mail import MAILBOXES_LEVEL, Restart
+from coord.core.tasks.pinning import undo_pin
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
@@ -425,6 +426,8 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
     if item.reason and ctx.level >= 1:
         task.given_back = (lease.worker, item.reason[:_MAX_REASON], ctx.wall_ms)
     delay_ms = item.delay_ms
+    if item.rejected_by or not (item.reason or task.last_attempt):
+        undo_pin(ctx, tables, task, lease)
     if item.rejected_by:
         delay_ms = max(delay_ms, reject(ctx, tables, task, lease, item.rejected_by))
     elif not tables.releases.note_return(ctx.level, task, item.reason):

@@ -24,10 +24,11 @@ from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, SINGLE_FLIGHT, Kind, Origin, applies
+from coord.core.tasks.pinning import needs_for_pin
 from coord.core.tasks.queues.quota import drop_surplus, enter_namespace
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered, join_line
-from coord.core.tasks.records import Hints, Task
+from coord.core.tasks.records import Hints, ReleasePin, Task
 from coord.core.tasks.releases import Lineage
 from coord.core.tasks.spec import StoredOptions, TaskSpec, sets_stored_options, stored_options
 from coord.core.tasks.states import CANCELLED, READY
@@ -97,6 +98,7 @@ def create_task(
             tables.family.add(serial, replace(origin.link))
         if origin.lineage is not None:
             _inherit_release(tables, task, origin.lineage)
+            needs = needs_for_pin(task, needs) if task.pin else needs
     if needs is not None:
         task.needs = tables.share_needs(needs)
         tables.scheduling.versions.count(queue.name[0], version_in(needs), tasks=1)
@@ -121,7 +123,10 @@ def create_task(
 
 def _inherit_release(tables: TaskTables, task: Task, lineage: Lineage) -> None:
     worker = tables.scheduling.workers.get(lineage.session_id)
-    if worker is None or task.type in worker.types:
+    if lineage.types:
+        if task.type in lineage.types:
+            tables.releases.assign(task, lineage.release, pin=ReleasePin(lineage.target))
+    elif worker is None or task.type in worker.types:
         tables.releases.assign(task, lineage.release, is_bound=lineage.is_bound)
 
 

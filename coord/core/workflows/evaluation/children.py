@@ -43,6 +43,7 @@ from coord.core.workflows.lifecycle.instances import (
     free_name,
 )
 from coord.core.workflows.lifecycle.keys import has_computed_keys, keys_for
+from coord.core.workflows.lifecycle.origins import copy_pin
 from coord.core.workflows.lifecycle.transitions import end_node, stop
 from coord.core.workflows.state.history import note
 from coord.core.workflows.state.holding import keep_outcome, remove_outcome, set_results, values_in
@@ -354,6 +355,7 @@ def stop_child(
         stop(ctx, tables, child, WorkflowState.CANCELLED, why, grace_ms)
         return
     child.abandoned = True
+    copy_pin(tables, workflow, child)
     node = tables.nodes.edit((workflow.serial, place))
     if node.tasks is not None:
         unit = child.parent[2]

@@ -12,6 +12,7 @@ from coord.core.base.values import Value
 from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.releases import Lineage
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.data import legacy
@@ -31,6 +32,7 @@ from coord.core.workflows.evaluation.cleanup import (
 from coord.core.workflows.evaluation.commits import carry_out, refuse_commit
 from coord.core.workflows.evaluation.node_tasks import pin, unpin
 from coord.core.workflows.evaluation.outcomes import task_ended
+from coord.core.workflows.lifecycle.origins import lineage_of
 from coord.core.workflows.lifecycle.transitions import ITSELF, By
 from coord.core.workflows.state.history import note, user_of
 from coord.core.workflows.state.records import (
@@ -98,11 +100,8 @@ class Hooks:
     def commit(self, ctx: Context, task: Task, lease: Lease, commit: Commit | None) -> None:
         """Carry out a commit that was checked."""
         self._by = By(lease.worker, task.token)
-        releases = self._tables.tasks.releases
-        if not is_handler(task) and (lineage := releases.lineage(ctx.level, task)):
-            *_, outermost = around(self._tables, self._workflow_of(task))
-            if not outermost.parent[0] and outermost.state is not WorkflowState.COMPLETED:
-                releases.adopt_workflow(outermost.serial, lineage._replace(is_bound=False))
+        if task.pin is None:
+            self.adopt_release(task, self._tables.tasks.releases.lineage(ctx.level, task))
         if commit is not None:
             carry_out(ctx, self._tables, task, commit, self._by)
 
@@ -214,6 +213,18 @@ class Hooks:
     def version_of(self, task: Task) -> str:
         """Return the version of the task's workflow; "" if it has none."""
         return version_of(self._tables, self._workflow_of(task))
+
+    def lineage_of(self, task: Task) -> Lineage | None:
+        """Return the release that the task's workflow passes on."""
+        return lineage_of(self._tables, self._workflow_of(task))
+
+    def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
+        """Give the outermost workflow around a task a release, unless it has one."""
+        if lineage is not None and not is_handler(task):
+            *_, outermost = around(self._tables, self._workflow_of(task))
+            if not outermost.parent[0] and outermost.state is not WorkflowState.COMPLETED:
+                releases = self._tables.tasks.releases
+                releases.adopt_workflow(outermost.serial, lineage._replace(is_bound=False))
 
     def pin(self, task: Task, version: str) -> int:
         """Pin the workflows around a task unless they have a version. Return their number."""

@@ -11,6 +11,7 @@ from coord.core.tasks.lifecycle.inheriting import inheritable, inherited_labels
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.overlap import ScheduledRun, scheduled_run
 from coord.core.tasks.records import FlowPlace
+from coord.core.tasks.releases import Lineage
 from coord.core.workflows.state.records import Facts, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
@@ -34,10 +35,24 @@ def origin_of_nodes(
         one = tables.workflows.get(one.parent[0])
     passed = inheritable(tables.tasks, workflow.name[0], labels) if labels else ()
     holders = holders_from(ctx, tables.tasks, outermost) if passed else ()
-    lineage = tables.tasks.releases.workflows.get(outermost)
+    lineage = lineage_of(tables, workflow)
     return Origin(
         Kind.NODE, passed, workflow.fairness_key, flow=flow, holders=holders, lineage=lineage
     )
+
+
+def lineage_of(tables: FlowTables, workflow: Workflow | None) -> Lineage | None:
+    """Return the release of a workflow, or of the nearest one around it that has a release."""
+    known = tables.tasks.releases.workflows
+    while workflow is not None and workflow.serial not in known:
+        workflow = tables.workflows.get(workflow.parent[0])
+    return None if workflow is None else known[workflow.serial]
+
+
+def copy_pin(tables: FlowTables, source: Workflow | None, workflow: Workflow) -> None:
+    """Pin a workflow to the release of one that it may outlive, if that one is pinned."""
+    if (lineage := lineage_of(tables, source)) and lineage.types:
+        tables.tasks.releases.adopt_workflow(workflow.serial, lineage)
 
 
 def with_inherited(ctx: Context, tables: FlowTables, attributes: Facts, origin: Origin) -> Facts:

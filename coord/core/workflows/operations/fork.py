@@ -61,6 +61,7 @@ from coord.core.workflows.lifecycle.keys import (
 )
 from coord.core.workflows.lifecycle.origins import (
     check_overlap,
+    copy_pin,
     join_schedule,
     origin_of_nodes,
     with_inherited,
@@ -237,6 +238,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     start = _start(ctx, tables, source, command)
     start.keys, start.version = keys, version
     fork = create_workflow(ctx, tables, wanted, start)
+    copy_pin(tables, None if command.definition else source, fork)
     join_schedule(ctx, tables, fork)
     _note_source(ctx, tables, source, fork, command, later)
     if conflict is not None:

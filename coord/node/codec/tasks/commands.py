@@ -328,7 +328,8 @@ class ClaimResponse:
 def _show_rare(state: State, task: Task, claimed: task_pb2.ClaimedTask) -> None:
     if task.lost_leases and state.level >= 1:
         claimed.max_lost_leases = lost_leases_allowed(task)
-    if fallback := state.task_tables.releases.fallback(state.level, task):
+    is_child = task.flow is not None or task.serial in state.task_tables.family.links
+    if fallback := state.task_tables.releases.fallback(state.level, task, is_child=is_child):
         claimed.release, claimed.is_behind, claimed.release_problem, claimed.is_bound = fallback
 
 

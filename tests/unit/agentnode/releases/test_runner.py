@@ -6,10 +6,10 @@ import json
 import pytest
 
 from agentnode import Agent, Context, Retry, days
-from agentnode.releases.store import PREFIX
 from agentnode.releases.turns import MAX_PROCESSES
 from coord.client import InvalidArgumentError, TaskSpec
 from coord.client.deployment_types import RELEASE_LABEL, STAYS_REASON
+from coord.client.diagnosis.releases import PREFIX
 from coord.core.invariants import check_state
 from tests.support.offline import checked, verdicts
 from tests.support.pages import Shell

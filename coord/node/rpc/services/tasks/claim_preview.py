@@ -63,7 +63,7 @@ def show_claim(state: State, call: Call, shown: pb.TaskInfo, read: Read) -> None
     response.add((task.task_id, 0, attempt, 0), task, node)
     shown.claim.CopyFrom(response.message.tasks[0])
     _withhold(shown, is_worker=_may(state, call, Verb.WORK, Thing.QUEUE, task.queue[1]))
-    shown.claim.is_bound = task.is_bound
+    shown.claim.is_bound = task.is_bound or (task.pin is not None and not task.pin.target)
     if task.last_attempt is None and task.journal_size:
         left = handover_message(state, task, UNKNOWN_ATTEMPT, MAX_HANDOVERS_BYTES, read)
         shown.claim.handover.CopyFrom(left)

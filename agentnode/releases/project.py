@@ -1,0 +1,155 @@
+"""The files of a pinned release: the application's whole project, without secrets and data."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from agentnode.errors import LoadError
+from agentnode.releases.source import Source, is_installed, is_library_root
+from coord.client.files.ignore import Ignore
+from coord.common.textfiles import encoding_of, read_text
+
+IGNORE_FILE: Final = ".coordignore"
+_SNIFFED_BYTES: Final = 1 << 20
+_GIT_TIMEOUT_S: Final = 60
+_SECRET: Final = re.compile(
+    r"(.*\.)?env(rc)?(?<!^env)|\.env[-_.].*|\.(netrc|npmrc|pypirc|pgpass|ssh|aws|kube|docker|gnupg)"
+    r"|.*\.(key|p12|pfx|jks|keystore|ppk)|client_secret.*\.json"
+    r"|(?!.*\.(py|sh|js|ts|sql)$)(.*[-_.])?((secret|credential)s?(\..*)?|(key|token)s?\.\w+)",
+    re.IGNORECASE,
+)
+_PRIVATE_KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])")
+_DATABASE: Final = re.compile(r".*\.(db|sqlite3?|duckdb)([-.](wal|shm|journal))?", re.IGNORECASE)
+_GENERATED: Final = re.compile(
+    r"\.(git|coord|cache|local)|__pycache__|node_modules|site-packages|nohup\.out|.*\.(log|pid|egg-info)"
+)
+
+
+class Project:
+    """`files` maps the paths in a release to those on disk, and `left_out` has the reason for each
+    other path. Both are relative to `top`, as are the `roots` from which Python imports."""
+
+    def __init__(self, source: Source) -> None:
+        self.files: dict[str, Path] = {}
+        self.left_out: dict[str, str] = {}
+        roots = [one.resolve() for one in source.roots]
+        self.top, self._tracked = _locate(roots[0], next(iter(source.files)))
+        self._excluded = Ignore(_lines(self.top / IGNORE_FILE))
+        self._docker = Ignore([*_docker_patterns(self.top)])
+        if self.top.name:  # never the whole file system
+            self._walk(self.top, "", [])
+        self._tracked = None
+        self.roots: list[str] = []
+        for given, root in zip(source.roots, roots, strict=True):
+            is_inside = (
+                self.top.name and root.is_relative_to(self.top) and not is_library_root(root)
+            )
+            place = (
+                root.relative_to(self.top) if is_inside else Path(f".imported/{len(self.roots)}")
+            )
+            self.roots.append(place.as_posix())
+            names = [name for name, path in source.files.items() if path == given / name]
+            for package in () if is_inside else {one.split("/")[0] for one in names if "/" in one}:
+                self._walk(root / package, f"{place}/{package}/", [])
+            for name in names:
+                if name in source.imported or not is_inside:
+                    self.files[(place / name).as_posix()] = root / name
+                    self.left_out.pop((place / name).as_posix(), None)
+
+    def _walk(self, folder: Path, prefix: str, patterns: Sequence[str]) -> None:
+        if self._tracked is None:
+            patterns = [*patterns, *(_below(prefix, one) for one in _lines(folder / ".gitignore"))]
+        ignored = Ignore(patterns)
+        for path in sorted(folder.iterdir()):
+            name = prefix + path.name
+            if reason := self._objection(path, name, ignored):
+                self.left_out[name] = reason
+            elif path.is_dir():
+                self._walk(path, f"{name}/", patterns)
+            else:
+                self.files[name] = path
+
+    def _objection(self, path: Path, name: str, ignored: Ignore) -> str:
+        """Return why a file or a folder stays out, or ""."""
+        if path.is_symlink() or not ((is_folder := path.is_dir()) or path.is_file()):
+            return "link or special file"
+        if _SECRET.fullmatch(path.name):
+            return "its name suggests a secret"
+        if self._excluded.matches(name, is_folder):
+            return IGNORE_FILE
+        if self._tracked is not None:
+            if name not in self._tracked:
+                return "not tracked by git"
+        elif ignored.matches(name, is_folder) or self._docker.matches(name, is_folder):
+            return ".gitignore or .dockerignore"
+        elif not os.access(path, os.R_OK) or _is_generated(path):
+            return "generated, installed or unreadable"
+        return "" if is_folder else self._objection_to_content(path)
+
+    def _objection_to_content(self, path: Path) -> str:
+        # Closing a database file would release this process's locks on it, so its name comes first.
+        if _DATABASE.fullmatch(path.name):
+            return "database"
+        with path.open("rb") as file:
+            start = file.read(_SNIFFED_BYTES)
+        text = start.decode(encoding_of(start), "replace")
+        if text.startswith("SQLite format 3\0"):
+            return "database"
+        if _PRIVATE_KEY.search(text):
+            return "private key"
+        return "not text" if self._tracked is None and "\0" in text else ""
+
+
+def _locate(root: Path, entry: str) -> tuple[Path, set[str] | None]:
+    """Return the project's folder and, if git tracks the entry module, all that it tracks."""
+    top = next((one for one in (root, *root.parents) if (one / ".git").exists()), None)
+    with suppress(FileNotFoundError, subprocess.SubprocessError):
+        if top is not None:
+            command = ["git", "ls-files", "-z", "--recurse-submodules"]
+            listed = subprocess.check_output(command, cwd=top, timeout=_GIT_TIMEOUT_S)
+            files = {*map(Path, os.fsdecode(listed).split("\0"))}
+            if root.relative_to(top) / entry in files:
+                return top, {one.as_posix() for file in files for one in (file, *file.parents)}
+    cwd = Path.cwd()
+    if not root.name:
+        raise LoadError("the application is in /, so it has no project: give it a folder, say /app")
+    if is_library_root(root):
+        return cwd if cwd != Path.home() else Path("/"), None
+    if root.is_relative_to(cwd) and cwd.name and cwd != Path.home():
+        root = cwd
+    return root.parent if root.name == "src" and root.parent.name else root, None
+
+
+def _is_generated(path: Path) -> bool:
+    markers = "pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"
+    if _GENERATED.fullmatch(path.name) or any(os.path.exists(path / one) for one in markers):
+        return True
+    return not is_library_root(path.parent) and is_installed(path.parent, path.name)
+
+
+def _lines(path: Path) -> list[str]:
+    lines = read_text(path).splitlines() if path.is_file() else []
+    return [one for one in lines if one.strip() and not one.startswith("#")]
+
+
+def _below(prefix: str, line: str) -> str:
+    """Return a line of the .gitignore in the folder `prefix` as a pattern for the whole project."""
+    pattern = line.removeprefix("!")
+    anywhere = "" if "/" in pattern.rstrip("/ ") else "**/"
+    return f"{'!' * (pattern != line)}/{glob.escape(prefix)}{anywhere}{pattern}"
+
+
+def _docker_patterns(top: Path) -> Iterator[str]:
+    """Docker anchors every pattern, and can include a file again below an excluded folder."""
+    lines = [one.strip().rstrip("/") for one in _lines(top / ".dockerignore")]
+    for line in lines:
+        yield from (re.sub("^!?", r"\g<0>/", line) + end for end in ("", "/**"))
+    if any(one.startswith("!") for one in lines):
+        yield "!*/"
