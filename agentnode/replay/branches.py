@@ -10,11 +10,12 @@ import sys
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from contextvars import Context, ContextVar
+from contextvars import Context, ContextVar, copy_context
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
 from agentnode.replay.scope import Scope
+from agentnode.replay.tracers import unwrapped
 
 HANDLER_THREAD: Final = "task-"
 """The start of the name of a handler's own thread."""
@@ -77,6 +78,7 @@ class Branches(ABC):
         self.root = Branch("", None, None)
         self.on_activity: Callable[[], None] = lambda: None
         self.context_for_task: Callable[[], Context] | None = None  # in place of a plain copy
+        self.reporter: _Factory | None = None  # while it creates a task
         self._root_task: asyncio.Task[Any] | None = None
         self.thread = 0  # the handler's own, if it runs in one
         self.has_other_threads = False  # they have made a call
@@ -156,9 +158,9 @@ class Branches(ABC):
         """Return the coroutine to run for a task that the handler starts."""
         return work
 
-    def new_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
-        """Create a task of the handler."""
-        return asyncio.Task(work, **options)
+    def task_maker(self) -> Callable[..., asyncio.Task[Any]] | None:
+        """Return what must create the handler's next task, or None if any task will do."""
+        return None
 
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
@@ -195,26 +197,57 @@ def _branches_for(options: dict[str, Any]) -> Branches | None:
     return current_branches.get() if context is None else context.get(current_branches)
 
 
-def new_task(loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any) -> asyncio.Task[Any]:
-    """The task factory for an event loop that has none of its own."""
-    branches = _branches_for(options)
-    return (asyncio.Task if branches is None else branches.new_task)(work, loop=loop, **options)
+class TaskCreator:
+    """A task factory that combines `Branches.task_maker` with the loop's earlier factory.
+
+    Both want to create the task. So the earlier factory gets a *companion*: a task that starts just
+    before the handler's, shares its context, and ends with it. What that factory sets up around a
+    coroutine, such as a span, thereby applies to the handler's task."""
+
+    def __init__(self, earlier: Callable[..., asyncio.Task[Any]] | None) -> None:
+        self._earlier = earlier
+        self._delegates = False  # the earlier factory leads to another TaskCreator
+
+    def __call__(
+        self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
+    ) -> asyncio.Task[Any]:
+        branches = None if self._delegates else _branches_for(options)
+        make = None if branches is None else branches.task_maker()
+        if self._earlier is None:
+            return (make or asyncio.Task)(work, loop=loop, **options)
+        if make is None or not asyncio.iscoroutine(work):
+            return self._earlier(loop, work, **options)
+        if options.get("context") is None:
+            options["context"] = copy_context()
+        ended = asyncio.Event()
+        waiting: Any = ended.wait()
+        waiting.__qualname__ = getattr(work, "__qualname__", "task")
+        companion = self._earlier(loop, waiting, context=options["context"])
+        self._delegates = type(companion).__module__.startswith("agentnode.")
+        task = self(loop, work, **options) if self._delegates else make(work, loop=loop, **options)
+        task.add_done_callback(lambda _: ended.set())
+        return task
 
 
 class _Factory:
     """A task factory that reports new tasks to the handler in whose context they start."""
 
     def __init__(self, inner: Callable[..., Any] | None) -> None:
-        self._inner = inner or new_task
+        self._inner = TaskCreator(inner)
 
     def __call__(
         self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
     ) -> asyncio.Task[Any]:
         branches = _branches_for(options)
-        work = work if branches is None else branches.adopted(work)
-        if branches is not None and branches.context_for_task and options.get("context") is None:
+        if branches is None or (outer := branches.reporter) not in (None, self):
+            return self._inner(loop, work, **options)
+        work = branches.adopted(work)
+        if branches.context_for_task and options.get("context") is None:
             options["context"] = branches.context_for_task()
-        task: asyncio.Task[Any] = self._inner(loop, work, **options)
-        if branches is not None:
-            branches.spawned(task, work)
+        branches.reporter = self  # if a library has wrapped an earlier one, `_inner` leads to that
+        try:
+            task = self._inner(loop, work, **options)
+        finally:
+            branches.reporter = outer
+        branches.spawned(task, unwrapped(work))
         return task

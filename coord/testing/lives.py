@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, cast
 
-from agentnode.replay.branches import new_task
+from agentnode.replay.branches import TaskCreator
 
 _CLIENTS: Final = "coord.client."  # their tasks live as long as the client, whoever has called it
 # The type of the coroutine with which the event loop closes a generator that was left half-way.
@@ -52,7 +52,7 @@ current: ContextVar[Life | None] = ContextVar("life", default=None)
 def mortal_tasks(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     """Bind each new task of the event loop to the life in whose context it begins."""
     before = loop.get_task_factory()
-    make = cast(Callable[..., asyncio.Task[Any]], before or new_task)
+    make = TaskCreator(cast(Callable[..., asyncio.Task[Any]] | None, before))
 
     def factory(
         loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: Any

@@ -7,9 +7,9 @@ import gc
 import sys
 import threading
 import zlib
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from enum import IntEnum
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from agentnode.replay.branches import THREAD, Branch, Branches
 from agentnode.replay.marks import digest
 from agentnode.replay.scope import current_step
 from agentnode.replay.strict.tasks import Batch, as_completed_in, numbered_task
+from agentnode.replay.tracers import is_tracer
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
@@ -59,10 +60,10 @@ class NumberedBranches(Branches):
             self._batch = Batch(frame)
         return self._batch.add(work)
 
-    def new_task(self, work: Any, **options: Any) -> asyncio.Task[Any]:
+    def task_maker(self) -> Callable[..., asyncio.Task[Any]] | None:
         if current_step() is not None:
-            return super().new_task(work, **options)
-        return numbered_task(work, self._salt + self._started, options)
+            return None
+        return partial(numbered_task, self._salt + self._started)
 
     def _hint_of(self, parent: Branch, frame: FrameType) -> str:
         if current_step() is not None:
@@ -191,11 +192,11 @@ def _frames_from(frame: FrameType | None) -> Iterator[FrameType]:
 
 def _job_in(innermost: FrameType) -> tuple[FrameType, Any]:
     """Return the outermost frame of a thread's present job, and the queue of its pool, if any."""
-    job, queue = innermost, None
+    job = innermost
     for frame in _frames_from(innermost):
         module = frame.f_globals.get("__name__")
         if module == _POOL and frame.f_code.co_name == "_worker":
-            queue = frame.f_locals.get("work_queue")
-        elif module not in (_POOL, "threading"):
+            return job, frame.f_locals.get("work_queue")
+        if module not in (_POOL, "threading") and not is_tracer(frame):
             job = frame
-    return job, queue
+    return job, None

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.data import Reader, UnusableError
+from agentnode.replay.tracers import unwrapped
 
-_FACTORY_DEPTH: Final = 8  # the frames between a task factory and `as_completed`
 _AS_COMPLETED: Final = asyncio.as_completed.__code__
 _GATHER: Final = asyncio.gather.__code__
 _TASKS: Final = vars(asyncio.tasks)
@@ -31,7 +31,7 @@ class NumberedTask(asyncio.Task[Any]):
     __hash__ = property(attrgetter("_get_number"))
 
 
-def numbered_task(work: Any, number: int, options: dict[str, Any]) -> NumberedTask:
+def numbered_task(number: int, work: Any, **options: Any) -> NumberedTask:
     """Create a task. asyncio hashes it during `__init__`."""
     task = NumberedTask.__new__(NumberedTask)
     task._get_number = number.__index__  # type: ignore[attr-defined]
@@ -41,14 +41,16 @@ def numbered_task(work: Any, number: int, options: dict[str, Any]) -> NumberedTa
 
 def as_completed_in(frame: FrameType | None) -> FrameType | None:
     """Return the frame of the `as_completed` that is creating a task, if it is."""
-    for _ in range(_FACTORY_DEPTH):
-        if frame is None or (code := frame.f_code) is _GATHER:
-            return None
+    is_own_task = True
+    while frame is not None and (code := frame.f_code) is not _GATHER:
         if code is _AS_COMPLETED:
-            return frame
-        # A generator that it consumes may create tasks of its own.
-        if frame.f_globals is not _TASKS and not _is_machinery(frame):
-            return None
+            return frame if is_own_task else None
+        if code.co_flags & inspect.CO_COROUTINE:
+            break
+        if frame.f_globals is _TASKS:  # the frames below `ensure_future` only wrap `create_task`
+            is_own_task |= code.co_name == "ensure_future"
+        elif not _is_machinery(frame):  # a generator that it consumes may create tasks of its own
+            is_own_task = False
         frame = frame.f_back
     return None
 
@@ -65,7 +67,7 @@ class Batch:
         self.frame: FrameType | None = frame
         given = frame.f_locals.get("fs")
         listed = given if isinstance(given, Sequence) else ()
-        self._positions = {id(one): at for at, one in enumerate(listed)}
+        self._positions = {id(unwrapped(one)): at for at, one in enumerate(listed)}
         self._works: list[Any] = []
 
     def add(self, work: Any) -> Any:
@@ -80,6 +82,7 @@ class Batch:
         return await self._works.pop()
 
     def _key_of(self, work: Any) -> tuple[int, str]:
+        work = unwrapped(work)
         if id(work) not in self._positions and inspect.iscoroutine(work):
             values = inspect.getcoroutinelocals(work)
             arguments = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager
@@ -20,6 +21,10 @@ _IN_CALLBACK: Final = "a client callback must not make blocking calls"
 _WOULD_DEADLOCK: Final = (
     "a blocking call here would deadlock the event loop: use the async client, or make the call "
     "in a thread (asyncio.to_thread)"
+)
+_UNDER_GEVENT: Final = (
+    "the client needs real threads and selectors, and gevent has patched them in this process: use"
+    " threads instead (gunicorn -k gthread), or call the HTTP API"
 )
 
 
@@ -39,6 +44,9 @@ class BlockingLoop:
         self._closed = False
         self._thread: threading.Thread | None = None
         if running is None:
+            gevent = sys.modules.get("gevent.monkey")
+            if gevent and any(map(gevent.is_module_patched, ("threading", "selectors"))):
+                raise RuntimeError(_UNDER_GEVENT)
             loop = self._loop = asyncio.new_event_loop()
             self._thread = threading.Thread(target=self._serve, name="coord-client", daemon=True)
             self._thread.start()

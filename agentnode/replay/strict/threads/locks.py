@@ -15,6 +15,7 @@ from types import CodeType, FrameType
 from typing import Final
 
 _EXCLUSIVE: Final = (type(threading.Lock()), type(threading.RLock()), threading.Condition)
+_parsing: Final = threading.Lock()  # `ast.parse` is not thread-safe in some versions of Python
 
 
 def held_locks(
@@ -48,7 +49,8 @@ def _managers(code: CodeType, line: int) -> list[list[str]]:
 @lru_cache(64)
 def _blocks_in(file: str) -> list[ast.With]:
     try:
-        tree = ast.parse("".join(linecache.getlines(file)))
+        with _parsing:
+            tree = ast.parse("".join(linecache.getlines(file)))
     except (SyntaxError, ValueError):  # the file has changed since it was imported
         return []
     return [node for node in ast.walk(tree) if isinstance(node, ast.With)]
