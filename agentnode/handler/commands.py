@@ -114,7 +114,7 @@ class Execution:
 
     def _env_digest(self) -> str:
         """Leave out what may differ between workers: secrets, and inherited values."""
-        own, secrets = [], secret_variables().values() if self._env else ()
+        own, secrets = [], secret_variables(with_settings=True).values() if self._env else ()
         for name, value in sorted((self._env or {}).items()):
             is_hidden = name in self._hidden or is_secret(name, value)
             if not is_hidden and value != (inherited := os.environ.get(name)):

@@ -115,6 +115,9 @@ async def test_a_default_of_a_signal_is_not_recorded_whatever_its_variable(clust
         ("DATABASE_URL", "postgresql://app:hunter2@db/app", True),
         ("DATABASE_URL", "postgresql://db:5432/app", False),
         ("MODEL", "gpt-5-mini", False),
+        ("S3_KEY_PREFIX", "reports/2026/", False),
+        ("API_KEY_FOR_MODEL", "sk-0123456789", True),
+        ("URL_PREFIX", "https://app:hunter2@db/", True),
         ("TOKEN_FILE", "/run/token.txt", False),
         ("MAX_TOKENS", "10000000", False),
         ("POSTGRES_PASSWORD", "postgres", False),
@@ -123,3 +126,41 @@ async def test_a_default_of_a_signal_is_not_recorded_whatever_its_variable(clust
 def test_which_variables_are_secrets(monkeypatch, name, value, is_secret):
     monkeypatch.setenv(name, value)
     assert (name in secret_variables()) is is_secret
+
+
+@pytest.mark.parametrize("strict", [False, True])
+@pytest.mark.parametrize("name", ["DEFAULT_MODEL", "REPORT_BUCKET", "S3_KEY_PREFIX", "DB_PW"])
+async def test_only_a_setting_keeps_its_value_during_a_run(cluster, monkeypatch, name, strict):
+    class Job(BaseModel):
+        value: str = Field(default_factory=lambda: os.environ[name])
+
+    agent = Agent(strict=strict)
+
+    @agent.task()
+    async def work(ctx: Context) -> str:
+        job = await ctx.wait("job", returns=Job)
+        await ctx.wait("go")
+        return job.value
+
+    monkeypatch.setenv(name, OLD)
+    cluster.work(agent)
+    task = await work.submit()
+    await task.signal("job", {})
+    await cluster.advance(5)
+    assert (b"0123456789" in await stored(cluster, task)) is (name != "DB_PW")
+    monkeypatch.setenv(name, NEW)
+    await task.signal("go")
+    assert await task.result() == (NEW if name == "DB_PW" else OLD)
+
+
+async def test_a_changed_argument_keeps_the_setting_that_it_had(run, monkeypatch):
+    async def body(ctx):
+        await ctx.step(lambda saved: saved.append(os.environ["S3_KEY_PREFIX"]), saved := [])
+        await ctx.wait("approved")
+        return saved
+
+    monkeypatch.setenv("S3_KEY_PREFIX", OLD)
+    await run.deploy(body)
+    monkeypatch.setenv("S3_KEY_PREFIX", NEW)
+    await run.signal()
+    assert await run.result() == [OLD]
