@@ -349,8 +349,12 @@ class DurableCall:
 
     async def _prepare_files(self, files: RunFiles) -> None:
         self._files = files.step(self._call, self._slot, self._origin)
+        await self._start_files()
+
+    async def _start_files(self) -> None:
         if self._files is not None:
-            await self._files.start()
+            with timeouts.paused(self._branch if self._files.must_restore else None):
+                await self._files.start()
 
     async def _invoke(self, tries: Tries | None = None) -> Any:
         if self._files is not None:
@@ -405,8 +409,7 @@ class DurableCall:
             if self._files is not None:
                 await self._files.take_back()
             await tries.pause(self._has_timeout)
-            if self._files is not None:
-                await self._files.start()
+            await self._start_files()
         except asyncio.CancelledError:
             if self._call.perform is None or not (run.is_recording and self._was_cancelled):
                 raise

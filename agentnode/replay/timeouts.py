@@ -12,8 +12,9 @@ import asyncio
 import gc
 import math
 import sys
+import weakref
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from itertools import zip_longest
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
 from typing import Any, Final, NamedTuple
@@ -27,6 +28,9 @@ _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
 _GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
 _EXITS: Final = ("__aexit__", "__exit__")
 _CLOCK_RESOLUTION_S: Final = 0.001
+_PAUSE_S: Final = 10**7  # a timeout without a deadline would lose its name: see `enclosing`
+_paused: Final[set[object]] = set()
+_rescheduled: Final = weakref.WeakKeyDictionary[asyncio.Future[None], float]()
 
 UNRECORDED: Final = (
     "outlived a timeout that did not cancel it. That timeout is not recorded, so a restarted"
@@ -45,19 +49,32 @@ class _Waiter(NamedTuple):
     handle: asyncio.TimerHandle
     awaited: asyncio.Future[Any] | None  # by `wait_for`, which cancels it
 
+    def when(self) -> float:
+        return _rescheduled.get(self.future, self.handle.when())
+
     def expired(self) -> bool:
-        is_due = self.handle.when() <= self.future.get_loop().time() + _CLOCK_RESOLUTION_S
+        is_due = self.when() <= self.future.get_loop().time() + _CLOCK_RESOLUTION_S
         return is_due and self.future.done() and not self.future.cancelled()
 
     def reschedule(self, when: float) -> None:
-        if not self.future.done():
+        if self.future.done():
+            return
+        if when <= self.future.get_loop().time():
             self.future.set_result(None)
+        else:
+            self.handle.cancel()
+            _rescheduled[self.future] = when
+            handle = self.future.get_loop().call_at(when, self.reschedule, -math.inf)
+            self.future.add_done_callback(lambda _: handle.cancel())
 
 
 class _Deadline(NamedTuple):
     """An `anyio.CancelScope` that has a deadline, with the methods of an `asyncio.Timeout`."""
 
     scope: Any
+
+    def when(self) -> float:
+        return float(self.scope.deadline)
 
     def expired(self) -> bool:
         """The handler, or the failure of a group's task, may have cancelled the scope earlier."""
@@ -98,6 +115,30 @@ def expire(timer: Timer, branches: Branches) -> bool:
         return False
     timer.reschedule(asyncio.get_running_loop().time())
     return True
+
+
+@contextmanager
+def paused(branch: Branch | None) -> Iterator[None]:
+    """Keep the time of the block from counting toward the timeouts that enclose a branch."""
+    loop, deadlines = asyncio.get_running_loop(), dict[Timer, float]()
+
+    def pause() -> None:  # the task must be suspended for this
+        for timer in () if branch is None else enclosing(branch).values():
+            if timer not in _paused and (when := timer.when()) and not timer.expired():
+                _paused.add(timer)
+                deadlines[timer] = when
+                timer.reschedule(when + _PAUSE_S)
+
+    began_s, pausing = loop.time(), loop.call_soon(pause)
+    try:
+        yield
+    finally:
+        pausing.cancel()
+        _paused.difference_update(deadlines)
+        for timer, when in deadlines.items():
+            if timer.when() == when + _PAUSE_S:  # otherwise the handler has rescheduled it
+                with suppress(RuntimeError):  # its block has ended
+                    timer.reschedule(when + loop.time() - began_s)
 
 
 def is_of_asyncio(timer: Timer) -> bool:

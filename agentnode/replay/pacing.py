@@ -1,0 +1,54 @@
+"""Lets the worker's other tasks run during a long replay, which by itself never has to wait."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import ExitStack
+from typing import Any, Final
+
+from agentnode.replay import timeouts
+from agentnode.replay.branches import Branch
+
+_SLICE_S: Final = 0.01  # of CPU time
+_FAR_S: Final = 86_400
+_FREE_CALLS: Final = 4  # a short replay never pauses
+
+
+class Pacer:
+    """Measures the time since a replay last paused."""
+
+    _calls, _since_s = 0, 0.0
+
+    def is_due(self) -> bool:
+        """Count a replayed call, and return whether to pause before it."""
+        self._calls += 1
+        if self._calls <= _FREE_CALLS:
+            self._since_s = time.thread_time()
+        return time.thread_time() - self._since_s >= _SLICE_S
+
+    async def pause(self, branch: Branch) -> None:
+        """Yield to the event loop. The branch's timeouts stand still meanwhile, because they did
+        not fire here when the run was recorded."""
+        with ExitStack() as stack:
+            await _Pause(branch, stack)
+        self._since_s = time.thread_time()
+
+
+class _Pause(asyncio.Future[None]):
+    """A task's timeouts can only be found once it is suspended. It then calls `add_done_callback`,
+    before any timer can fire."""
+
+    def __init__(self, branch: Branch, stack: ExitStack) -> None:
+        super().__init__()
+        self._branch, self._stack = branch, stack
+
+    def add_done_callback(self, *args: Any, **options: Any) -> None:
+        super().add_done_callback(*args, **options)
+        self.set_result(None)
+        now = self.get_loop().time
+        for timer in timeouts.enclosing(self._branch).values():
+            if not timer.expired() and (when := timer.when()) is not None:
+                left_s = when - now()
+                timer.reschedule(when + _FAR_S)
+                self._stack.callback(lambda one, left: one.reschedule(now() + left), timer, left_s)
