@@ -164,6 +164,9 @@ services:
     environment:
       <<: *direct
       COORD_CREDENTIALS: /etc/coord-worker/credentials
+    # Optional: your handlers' API keys, and COORD_RELEASE_KEY for --pin-releases.
+    env_file:
+      - {path: worker.env, required: false}
     # Workspaces are in /tmp. Docker's tmpfs would keep them in memory, and forbid running programs.
     tmpfs: []
     volumes:
