@@ -267,6 +267,8 @@ class DurableCall:
 
     async def _replay(self, recorded: Recorded, read: Callable[[JournalEntry], Any]) -> Any:
         run, slot = self._run, self._slot
+        if self._branch is not None and run.order.is_free and run.order.pacer.is_due():
+            await run.order.pacer.pause(self._branch)
         run.replay_output(slot)
         if slot.failure is not None:
             await self._replay_changes(recorded)

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from agentnode.replay.branches import Branches
+from agentnode.replay.pacing import Pacer
 
 # The handler has reacted once none of its tasks has started, ended or made a call for so many
 # iterations of the event loop. A completion takes two or three to reach the parent task.
@@ -56,6 +57,7 @@ class Order:
     def __init__(self, branches: Branches) -> None:
         self._branches = branches
         self._turns: list[tuple[float, int, Turn]] = []
+        self.pacer = Pacer()
         self._numbers = itertools.count()
         self._first: list[Callable[[], None]] = []
         self._last: list[Turn] = []

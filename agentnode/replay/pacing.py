@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import ExitStack
+from collections.abc import Callable
 from typing import Any, Final
 
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Branch
 
 _SLICE_S: Final = 0.01  # of CPU time
-_FAR_S: Final = 86_400
 _FREE_CALLS: Final = 4  # a short replay never pauses
 
 
@@ -30,25 +29,20 @@ class Pacer:
     async def pause(self, branch: Branch) -> None:
         """Yield to the event loop. The branch's timeouts stand still meanwhile, because they did
         not fire here when the run was recorded."""
-        with ExitStack() as stack:
-            await _Pause(branch, stack)
+        with timeouts.paused(branch) as stop_timeouts:
+            await _Pause(stop_timeouts)
         self._since_s = time.thread_time()
 
 
 class _Pause(asyncio.Future[None]):
     """A task's timeouts can only be found once it is suspended. It then calls `add_done_callback`,
-    before any timer can fire."""
+    before any timer can fire. `call_soon` would be too late, because uvloop runs timers first."""
 
-    def __init__(self, branch: Branch, stack: ExitStack) -> None:
+    def __init__(self, on_suspended: Callable[[], None]) -> None:
         super().__init__()
-        self._branch, self._stack = branch, stack
+        self._on_suspended = on_suspended
 
     def add_done_callback(self, *args: Any, **options: Any) -> None:
         super().add_done_callback(*args, **options)
         self.set_result(None)
-        now = self.get_loop().time
-        for timer in timeouts.enclosing(self._branch).values():
-            if not timer.expired() and (when := timer.when()) is not None:
-                left_s = when - now()
-                timer.reschedule(when + _FAR_S)
-                self._stack.callback(lambda one, left: one.reschedule(now() + left), timer, left_s)
+        self._on_suspended()

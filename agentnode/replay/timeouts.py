@@ -13,7 +13,7 @@ import gc
 import math
 import sys
 import weakref
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from itertools import zip_longest
 from types import AsyncGeneratorType, FrameType, FunctionType, MethodType
@@ -118,8 +118,9 @@ def expire(timer: Timer, branches: Branches) -> bool:
 
 
 @contextmanager
-def paused(branch: Branch | None) -> Iterator[None]:
-    """Keep the time of the block from counting toward the timeouts that enclose a branch."""
+def paused(branch: Branch | None) -> Iterator[Callable[[], None]]:
+    """Keep the time of the block from counting toward the timeouts that enclose a branch. They stop
+    in the next iteration of the loop, or when the function that this yields is called."""
     loop, deadlines = asyncio.get_running_loop(), dict[Timer, float]()
 
     def pause() -> None:  # the task must be suspended for this
@@ -131,7 +132,7 @@ def paused(branch: Branch | None) -> Iterator[None]:
 
     began_s, pausing = loop.time(), loop.call_soon(pause)
     try:
-        yield
+        yield pause
     finally:
         pausing.cancel()
         _paused.difference_update(deadlines)
