@@ -18,6 +18,7 @@ EXEMPT = {
     "agentnode.worker.load.meter": "/proc and /sys",
     "agentnode.worker.subprocesses": "/proc",
     "agentnode.workspace.relocating": "files of a workspace, byte for byte",
+    "agentnode.workspace.stored_secrets": "files of a workspace, byte for byte",
     "chaos.about": "/proc",
     "chaos.handlers.transfers": "its own ledger",
     "chaos.histories.lateness": "/proc",
