@@ -2,102 +2,143 @@
 
 from __future__ import annotations
 
-import difflib
+import json
 import os
 import shutil
 import sys
 import tempfile
 from pathlib import Path
 
-from agentnode import Agent, PermanentError, Retry, TaskContext, current_context
-from examples.fixer.scripted import ask_model
+from agentnode import Agent, PermanentError, Retry, TaskContext, current_context, minutes
+from examples.fixer.model import TOOLS, ask_model, is_scripted
 
 TEST_COMMAND = "python -m unittest"
-MAX_TURNS = 20
+MAX_TURNS = 40
+MAX_OUTPUT_CHARS = 20_000
+COMMAND_MINUTES = 10
 
 agent = Agent(queue="fixer", strict=True)
 
 
 @agent.task(retry=Retry(backoff_max_ms=2_000))
-def fix_tests(ctx: TaskContext, repository: str, destination: str) -> str:
+def fix_tests(
+    ctx: TaskContext, repository: str, destination: str, test_command: str = TEST_COMMAND
+) -> str:
     """Fix the tests of a repository. If a person approves the diff, deliver the fixed copy."""
     with ctx.workspace() as root:
-        ctx.step(check_out, root, repository)
-        failure = ctx.step(shell, root, TEST_COMMAND)
-        messages = [{"role": "user", "content": f"Fix this failure:\n{failure}"}]
+        original = ctx.step(check_out, root, repository)
+        report = ctx.step(shell, root, test_command)
+        if has_passed(report):
+            raise PermanentError(f"there is nothing to fix: `{test_command}` already passes")
+        messages = [{"role": "user", "content": f"Make `{test_command}` pass:\n{report}"}]
         for _ in range(MAX_TURNS):
             reply = ctx.step(ask_model, messages)
-            if "tool" not in reply:
+            if "tool_calls" not in reply:
                 break
-            output = ctx.step(use_tool, root, reply)
-            messages = [*messages, reply, {"role": "tool", "content": output}]
-        if not ctx.step(tests_pass, root):
-            raise PermanentError("the model has not fixed the tests")
+            messages = [*messages, reply]
+            for call in reply["tool_calls"]:
+                output = ctx.step(use_tool, root, call["function"])
+                answer = {"role": "tool", "tool_call_id": call["id"], "content": output}
+                messages = [*messages, answer]
+        report = ctx.step(shell, root, test_command)
+        if not has_passed(report):
+            raise PermanentError(f"the model has not fixed the tests: {report[-1_000:]}")
         # No worker is needed during this wait, and any worker may continue after it.
-        ctx.approve("diff", ctx.step(diff, root, repository))
+        ctx.approve("diff", ctx.step(diff, root, original))
         ctx.once(deliver, root, destination, key="deliver", repeatable=True)
-        return reply["content"]
+        return str(reply.get("content", ""))
+
+
+def has_passed(report: str) -> bool:
+    return report.startswith("exit code 0\n")
 
 
 def use_tool(root: Path, call: dict[str, str]) -> str:
     """Tools need not be idempotent, because the changes of an interrupted step are taken back."""
-    if call["tool"] == "shell":
-        return shell(root, call["command"])
-    return edit(root, call["path"], call["old"], call["new"])
+    try:
+        match call["name"], json.loads(call["arguments"]):
+            case "shell", {"command": str(command)} if "\0" not in command:
+                return shell(root, command)
+            case "edit", {"path": str(path), "old": str(old), "new": str(new)}:
+                return edit(root, path, old, new)
+    except (ValueError, PermissionError) as error:  # such as invalid JSON, which the model can fix
+        return f"invalid call: {error}"
+    return f"invalid call: the tools and their string parameters are {TOOLS}"
 
 
 def shell(root: Path, command: str) -> str:
     """A workspace is no sandbox. With a real model, run this in a container that mounts `root`."""
-    path = os.pathsep.join([os.path.dirname(sys.executable), *os.get_exec_path()])
-    environment = {"PATH": path, "PYTHONDONTWRITEBYTECODE": "1"}  # none of the worker's secrets
-    ctx = current_context()
-    assert isinstance(ctx, TaskContext)
-    done = ctx.exec(command, cwd=root, env=environment)
-    return f"exit code {done.returncode}\n{done.stdout}{done.stderr}"
+    limit = minutes(COMMAND_MINUTES)
+    try:
+        done = _context().exec(command, cwd=root, env=_environment(), timeout_ms=limit)
+    except TimeoutError:
+        return f"the command timed out after {COMMAND_MINUTES} minutes"
+    output, half = done.stdout + done.stderr, MAX_OUTPUT_CHARS // 2
+    if len(output) > MAX_OUTPUT_CHARS:
+        output = f"{output[:half]}\n[output truncated]\n{output[-half:]}"
+    return f"exit code {done.returncode}\n{output}"
 
 
 def edit(root: Path, name: str, old: str, new: str) -> str:
+    """Work on bytes, so that the file keeps its encoding and its line endings."""
     path = (root / name).resolve()
     if not (path.is_relative_to(root.resolve()) and path.is_file()):
         return f"the repository has no file {name}"
-    text = path.read_text("utf-8")
-    if text.count(old) != 1:
-        return f"the old text appears {text.count(old)} times in {name}, and must appear once"
-    path.write_text(text.replace(old, new), "utf-8")
+    content = path.read_bytes()
+    if (count := content.count(old.encode())) != 1:
+        return f"the old text appears {count} times in {name}, and must appear once"
+    path.write_bytes(content.replace(old.encode(), new.encode()))
     return f"edited {name}"
 
 
-def tests_pass(root: Path) -> bool:
-    return shell(root, TEST_COMMAND).startswith("exit code 0\n")
+def check_out(root: Path, repository: str) -> str:
+    """Clone a git repository or copy a plain folder, and return the ID of its tree."""
+    source = Path(repository)
+    is_git = (source / ".git").exists() or (source / "HEAD").is_file()
+    if source.is_dir() and not is_git:
+        shutil.copytree(source, root, symlinks=True, dirs_exist_ok=True)
+        _git(root, "init")
+    else:
+        # Only this command gets the worker's environment, for SSH agents and credential helpers.
+        env = {**os.environ, "GIT_TERMINAL_PROMPT": "0"}
+        _git(root, "clone", "--no-local", "--origin=origin", "--", repository, ".", env=env)
+        _git(root, "remote", "remove", "origin")
+    (root / ".git/info").mkdir(exist_ok=True)
+    (root / ".git/info/exclude").write_text(".venv/\nnode_modules/\n", "utf-8")
+    _git(root, "add", "--all")
+    return _git(root, "write-tree").strip()
 
 
-def check_out(root: Path, repository: str) -> None:
-    """Real code would run `git clone` here."""
-    shutil.copytree(repository, root, dirs_exist_ok=True)
-
-
-def diff(root: Path, repository: str) -> str:
-    old, new = _lines_by_file(Path(repository)), _lines_by_file(root)
-    lines: list[str] = []
-    for name in sorted(old.keys() | new.keys()):
-        lines += difflib.unified_diff(
-            old.get(name, []), new.get(name, []), f"a/{name}", f"b/{name}"
-        )
-    return "".join(lines)
+def diff(root: Path, original: str) -> str:
+    _git(root, "add", "--all")
+    return _git(root, "diff-index", "--cached", "--patch", original)
 
 
 def deliver(root: Path, destination: str) -> None:
-    """Real code would run `git push`. Like a push, this is atomic and safe to repeat."""
-    target = Path(destination)
+    """Export the files that `diff` has staged. Like a push, this is atomic and safe to repeat."""
+    target = Path(destination).absolute()
     with tempfile.TemporaryDirectory(prefix=".", dir=target.parent) as staging:
-        copy = shutil.copytree(root, Path(staging, "copy"))
+        _git(root, "checkout-index", "--all", f"--prefix={staging}/copy/")
         if not target.exists():
-            os.rename(copy, target)
+            os.rename(Path(staging, "copy"), target)
 
 
-def _lines_by_file(folder: Path) -> dict[str, list[str]]:
-    return {
-        str(path.relative_to(folder)): path.read_text("utf-8", "replace").splitlines(keepends=True)
-        for path in folder.rglob("*")
-        if path.is_file()
-    }
+def _git(root: Path, *arguments: str, env: dict[str, str] | None = None) -> str:
+    done = _context().exec(["git", *arguments], cwd=root, env=env or _environment())
+    if done.returncode:
+        raise PermanentError(f"git {arguments[0]} failed: {done.stderr.strip()}")
+    return done.stdout
+
+
+def _environment() -> dict[str, str]:
+    """Leave out the worker's secrets. Only the scripted model prefers this Python."""
+    own, inherited = os.path.dirname(sys.executable), os.get_exec_path()
+    path = [own, *inherited] if is_scripted() else [*inherited, own]
+    home = os.path.expanduser("~")
+    return {"PATH": os.pathsep.join(path), "HOME": home, "PYTHONDONTWRITEBYTECODE": "1"}
+
+
+def _context() -> TaskContext:
+    ctx = current_context()
+    assert isinstance(ctx, TaskContext)
+    return ctx

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
+from typing import Any
 
 _FILES = {
     "CHANGELOG.md": "# Changes\n\n- Split a bill.\n",
@@ -48,7 +50,12 @@ def create_repository(folder: Path) -> None:
         (folder / name).write_text(text, "utf-8")
 
 
-def ask_model(messages: list[dict[str, str]]) -> dict[str, str]:
-    """Return a tool call or the final answer. Real code would call a model here."""
+def ask_model(messages: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return a tool call or the final answer, in the format of OpenAI's chat completions."""
     turn = sum(one["role"] == "assistant" for one in messages)
-    return {"role": "assistant", **_REPLIES[turn]}
+    reply = dict(_REPLIES[turn])
+    if "tool" not in reply:
+        return {"role": "assistant", **reply}
+    function = {"name": reply.pop("tool"), "arguments": json.dumps(reply)}
+    call = {"id": f"call-{turn}", "type": "function", "function": function}
+    return {"role": "assistant", "tool_calls": [call]}

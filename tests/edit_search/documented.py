@@ -122,19 +122,20 @@ def write(root, name: str, text: str) -> None:
     os.utime(root / name, (1, 1))
 """,
     "coder": """
-def check_out(root, repository: str) -> None:
+def check_out(root, repository: str) -> str:
     (root / "code").write_text(world.read(repository))
+    return "tree"
 def shell(root, command: str) -> str:
-    return world.read(command, (root / "code").read_text())
+    code = 0 if (root / "edited").exists() else 1
+    return f"exit code {code}\\n" + world.read(command, (root / "code").read_text())
 def ask_model(messages: list) -> dict:
     reply = {"content": world.model(messages)}
-    return reply if len(messages) > 1 else {**reply, "tool": "edit"}
+    return reply if len(messages) > 1 else {"tool_calls": [{"id": "1", "function": reply}]}
 def use_tool(root, call: dict) -> str:
     (root / "code").write_text(call["content"])
+    (root / "edited").touch()
     return "edited"
-def tests_pass(root) -> bool:
-    return True
-def diff(root, repository: str) -> str:
+def diff(root, original: str) -> str:
     return world.read("diff", (root / "code").read_text())
 def deliver(root, destination: str) -> None:
     world.pay(destination)

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from agentnode import TaskContext
+from agentnode import TaskContext, TaskFailedError
 from coord.testing import LocalCluster
 from examples.fixer import coder, under_faults
 from examples.fixer.scripted import create_repository
@@ -51,6 +51,23 @@ async def test_an_interrupted_edit_is_taken_back(
     assert await under_faults.check(tmp_path) == is_planted
     complaint = "run-1 differs from an undisturbed run in approved.diff, tree/bills.py"
     assert (complaint in capsys.readouterr().out) == is_planted
+
+
+@pytest.mark.parametrize(
+    ("name", "test_command", "words"),
+    [
+        ("missing", "false", "git clone failed"),
+        ("repository", "true", "already passes"),
+        ("repository", "false", "has not fixed the tests"),
+    ],
+)
+async def test_a_run_without_a_fix_says_why(repository, tmp_path, name, test_command, words):
+    paths = str(repository.with_name(name)), str(tmp_path / "fixed")
+    async with LocalCluster() as cluster:
+        cluster.work(coder.agent)
+        handle = await coder.fix_tests.submit(*paths, test_command)
+        with pytest.raises(TaskFailedError, match=words):
+            await handle.result()
 
 
 @pytest.mark.parametrize("name", ["../outside.txt", "missing.py", "tests"])
