@@ -97,7 +97,12 @@ class HeldBackError(ValueError):
     task that raises this waits in its queue."""
 
 
+class ReplayAgainError(Exception):
+    """Ends an execution without using an attempt, so that the next one starts from the journal."""
+
+
 _HELD_BACK_MS = 5_000
+_REPLAY_AGAIN_MS = 500
 CLUSTER_FULL = Unhandled("the cluster is full: see `coord status`")
 
 
@@ -115,6 +120,8 @@ def from_exception(error: BaseException, permanent: tuple[type[BaseException], .
     try:
         if all(map(is_cluster_full, members_of(error))):
             return CLUSTER_FULL
+        if type(error) is ReplayAgainError:
+            return Unhandled(bounded(str(error)), delay_ms=_REPLAY_AGAIN_MS)
         if type(error) is HeldBackError:
             return Unhandled(bounded(str(error)), delay_ms=_HELD_BACK_MS)
         return _meaning(error, permanent)

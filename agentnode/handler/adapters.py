@@ -43,6 +43,12 @@ def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
             yield key, found.entry.outcome
 
 
+def only_calls_model(ctx: BaseContext) -> None:
+    """Declare that the running step is a model call, for which no step in a workspace must wait."""
+    if ctx._run.files is not None:
+        ctx._run.files.calls_model(lambda: True)
+
+
 def labels_of(ctx: BaseContext) -> Mapping[str, str]:
     """Return the task's labels. Unlike `ctx.labels`, this leaves its result cacheable."""
     return ctx._held.claim.labels

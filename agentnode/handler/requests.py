@@ -70,6 +70,9 @@ class ModelRequest:
     def __init__(self, ctx: BaseContext, start: dict[str, Any]) -> None:
         self._origin = origin = _Origin(ctx)
         self._began_s, self._ending = clock.now_s(), threading.Lock()
+        self._is_answered = False
+        if ctx._run.files is not None:
+            ctx._run.files.calls_model(lambda: not self._is_answered)
         guesses = start["charges"]
         for name in guesses.keys() & origin.blocks.keys():
             block = origin.blocks[name]
@@ -88,6 +91,7 @@ class ModelRequest:
         self, call: Mapping[str, Any], charges: Mapping[str, int], requested_model: str = ""
     ) -> None:
         """End with the fields of a coord.v1.ModelCall, and what it costs each budget."""
+        self._is_answered = True
         if self._ending.acquire(blocking=False):
             call = {"latency_ms": self._latency_ms(), **call, "request": self._start["request"]}
             self._origin.bill(call, charges, requested_model or self._start["model"], in_step=True)
@@ -118,6 +122,7 @@ class ModelRequest:
 
     def withdraw(self) -> None:
         """End a request that was answered, without a record. Other code may record its usage."""
+        self._is_answered = True
         if self._ending.acquire(blocking=False) and self._origin.spending.follows_requests:
             self._end(WITHDRAWN, {})
 

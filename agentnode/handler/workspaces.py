@@ -23,14 +23,15 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall, OnLoop
 from agentnode.workspace import direct
 from agentnode.workspace.blocks import Opened, blocks_around, root_of
+from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.files import Files
 from agentnode.workspace.named import NamedFiles
 from agentnode.workspace.recovery import with_parents
-from agentnode.workspace.workspace import IGNORED, Setup, Workspace, described
+from agentnode.workspace.workspace import Setup, Workspace, described
 from coord.client import NotFoundError
 from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.stored import BorrowedBlobs
-from coord.client.files.tree import Tree, diff, is_same
+from coord.client.files.tree import MAX_BLOBS, Tree, diff, is_same
 
 _WORKSPACES_LEVEL: Final = 11
 _TREE: Final = re.compile("([0-9a-f]{64})?")
@@ -98,6 +99,7 @@ class _Block:
                 raise
         if self._workspace is not None:
             self._workspace.blocks.add(self)
+            self._workspace.home.reveal()
         elif isinstance(run, DryRun):
             run.workspaces.append(self._name)
         return self._open(WorkspacePath(root_of(run, self._name)), loaded)
@@ -119,6 +121,8 @@ class _Block:
             blocks_around.set(self._around)
             if self._workspace is not None:
                 self._workspace.blocks.discard(self)
+                if self._named is not None:
+                    Files.of(self._run).left_block()
             elif isinstance(self._run, DryRun):
                 self._run.workspaces.remove(self._name)
             if self._lock is not None:
@@ -131,6 +135,8 @@ class _Block:
         with named.naming_permissions():
             names = await workspace.insist(named.take)
         tree = await workspace.insist(partial(load_tree, workspace.blobs, (*names, "")[0]))
+        await Files.of(self._run).occupy(workspace)
+        await workspace.record_build((*names, "")[len(tree.blobs)], tree.name)
         await Files.of(self._run).replace(workspace, tree)
         return tree.name
 
@@ -139,8 +145,12 @@ class _Block:
         assert workspace is not None
         assert named is not None
         tree = await Files.of(self._run).recorded_tree(workspace)
+        names = tree.blobs
+        if names and workspace.built:  # the `setup` of the next run may need that tree too
+            built = await workspace.insist(partial(load_tree, workspace.blobs, workspace.built))
+            names += built.blobs if len(names + built.blobs) <= MAX_BLOBS else ()
         with named.naming_permissions():
-            await workspace.insist(partial(named.publish, tree.blobs))
+            await workspace.insist(partial(named.publish, names))
         return tree.name
 
 
@@ -288,11 +298,11 @@ def _check_cluster(run: Run, name: str | None) -> None:
         )
 
 
-def _patterns(ignore: object) -> tuple[str, ...]:
+def _patterns(ignore: object) -> Patterns:
     """`...` stands for the default patterns, also within a list."""
     patterns: list[Any] = [ignore]
     if isinstance(ignore, Iterable) and not isinstance(ignore, str):
         patterns = list(ignore)
     if not all(one is ... or isinstance(one, str) for one in patterns):
         raise PermanentError(f"ignore must be a list of patterns, not {ignore!r:.80}")
-    return tuple(each for one in patterns for each in (IGNORED if one is ... else [one]))
+    return patterns

@@ -1,37 +1,44 @@
-"""The directory in which one lease keeps its workspaces, and its path in texts.
+"""The paths of a run's workspaces, and how to find them in texts.
 
-Each lease has its own directory, so a worker that has lost a task cannot write into the files of
-its successor. The path therefore differs between executions, although steps get it as an argument
-and return it in their output. The directory's name ends with the length and a checksum of the path
-before it, so any process can find the whole path in a text."""
+A workspace's root is BASE/DIRECTORY/LEAF. The journal records the directory's name, so the path
+stays the same. It changes under another base, in a fork, and while an earlier execution still uses
+it, although steps get it as an argument and return it in their output. So the name ends with the
+length and a checksum of the base, by which any process can find the whole path in a text."""
 
 from __future__ import annotations
 
 import functools
+import hashlib
+import json
 import os
 import re
 import secrets
 import sys
 import tempfile
 import zlib
-from collections.abc import Callable, Container
+from collections.abc import Callable, Sequence
 from pathlib import PosixPath, PurePath
 from typing import Any, Final
 
+from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
+from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
+STABLE_PATHS_LEVEL: Final = 12
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
 MARK: Final = "coord-ws-"
 MARK_BYTES: Final = MARK.encode()
-NAME: Final = re.compile(MARK + r"([0-9a-f]{16})[0-9a-f]{8}([0-9a-f]{3})([0-9a-f]{4})")
-_ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")  # see `workspace.blocks.root_of`
+NAME: Final = re.compile(MARK + r"([0-9a-f]{24})([0-9a-f]{3})([0-9a-f]{4})")
+_ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")
+_BEFORE_LEAF: Final = re.compile(NAME.pattern + "(?:(?=/(files|[0-9a-f]{16})))?")
+_RECORD_KEY: Final = f"{ASIDE_KEY}the workspace: directory "  # older workers get no run with this
 LOOK_EVENT: Final = "agentnode.workspace.look"
 _STAND_IN: Final = "<workspace>"
 _MAX_BASE_CHARS: Final = 1_000
 _PLAIN: Final = re.compile(r"""[^\\'"]+""")  # together with ASCII, neither JSON nor repr escapes it
 
-_Replacement = Callable[[re.Match[str]], tuple[str, str] | None]
-"""Returns the path before a directory, and its name. A relative path has only the second."""
+_Replacement = Callable[[re.Match[str]], str | None]
+"""Returns the path that replaces a match and the base before it."""
 
 
 def _report(path: PosixPath) -> None:
@@ -69,7 +76,7 @@ class WorkspacePath(PosixPath):
 
 
 def base_directory() -> str:
-    """Return the directory for the leases of this worker, which may not exist yet."""
+    """Return the directory for the workspaces of this worker, which may not exist yet."""
     if not hasattr(os, "getuid"):
         raise PermanentError("ctx.workspace needs Linux or macOS: on Windows, use WSL")
     default = f"{tempfile.gettempdir()}/coord-workspaces-{os.getuid()}"
@@ -85,11 +92,100 @@ def base_directory() -> str:
     return base
 
 
-def new_lease_path(fencing_token: int) -> str:
-    """Return a path that no other execution has."""
-    before = base_directory().rstrip("/") + "/"
-    unique = f"{fencing_token:016x}{secrets.token_hex(4)}"
-    return f"{before}{MARK}{unique}{len(before):03x}{_checksum(before)}"
+def leaf_of(workspace: str) -> str:
+    """Return the last part of a workspace's root. The run's own workspace has the name ""."""
+    return hashlib.sha256(workspace.encode()).hexdigest()[:16] if workspace else "files"
+
+
+class Directories:
+    """The directory of each of a run's workspaces, by its leaf. Its ID is derived from the
+    workspace's name, or else is unique and begins with the fencing token that first used it."""
+
+    def __init__(self, claim: ClaimedTask, namespace: Callable[[], str]) -> None:
+        self._claim, self._namespace = claim, namespace
+        self._is_stable = claim.feature_level >= STABLE_PATHS_LEVEL
+        self._ids: dict[str, str] = {}
+        self._recorded: dict[str, str] = {}
+        self._new: set[str] = set()  # leaves
+        self._leaves: dict[str, str] = {}  # by ID, also of earlier executions and a fork's source
+        self._tokens = {claim.fencing_token}
+
+    def load(self, entries: Sequence[JournalEntry]) -> list[JournalEntry]:
+        """Read the journal, and return it with this execution's paths in its JSON outcomes."""
+        tokens = {one.fencing_token for one in entries}
+        self._tokens |= tokens
+        for entry in [one for one in entries if one.key.startswith(_RECORD_KEY)]:
+            task_id, leaf, identity = json.loads(entry.outcome)
+            self._leaves[identity] = leaf
+            if task_id == self._claim.task_id and identity:
+                self._ids[leaf] = self._recorded[leaf] = identity
+            elif not identity and entry.fencing_token == max(tokens):
+                self.renew(leaf)
+        return [
+            one._replace(outcome=_in_bytes(one.outcome, _BEFORE_LEAF, self._current))
+            if MARK_BYTES in one.outcome and one.outcome[:1] in b'"[{'
+            else one
+            for one in entries
+        ]
+
+    @functools.cached_property
+    def base(self) -> str:
+        return base_directory().rstrip("/") + "/"
+
+    def path(self, leaf: str) -> str:
+        if leaf not in self._ids and self._is_stable and leaf != leaf_of(""):
+            owner = f"{self._claim.cluster_id} {self._namespace()} {leaf}"
+            self._ids[leaf] = hashlib.sha256(owner.encode()).hexdigest()[:24]
+        elif leaf not in self._ids:
+            self.renew(leaf)
+        self._leaves[self._ids[leaf]] = leaf
+        return f"{self.base}{MARK}{self._ids[leaf]}{len(self.base):03x}{_checksum(self.base)}"
+
+    def renew(self, leaf: str) -> None:
+        """Choose a directory that no other execution has had."""
+        self._ids[leaf] = f"{self._claim.fencing_token:016x}{secrets.token_hex(4)}"
+        self._new.add(leaf)
+
+    def is_new(self, leaf: str) -> bool:
+        return leaf in self._new
+
+    def record(self, leaf: str) -> JournalWrite | None:
+        """Return the item that has later executions use the same directory, if they need one."""
+        earlier, self._recorded[leaf] = self._recorded.get(leaf), self._ids[leaf]
+        is_needed = self._is_stable and earlier != self._ids[leaf]
+        return self._item(leaf, self._ids[leaf]) if is_needed else None
+
+    def request_move(self, leaf: str) -> JournalWrite:
+        """Return the item that has the next execution `renew` a directory. If that one is parked
+        because of the new path, later ones return to the old path."""
+        return self._item(leaf, "")
+
+    def _item(self, leaf: str, identity: str) -> JournalWrite:
+        claim = self._claim
+        key = f"{_RECORD_KEY}{identity or leaf} {claim.fencing_token}{HINT_MARK}{OBSERVED_HINT}"
+        content = json.dumps([claim.task_id, leaf, identity]).encode()
+        return JournalWrite(JournalState.STEP, key, content)
+
+    def is_foreign(self, path: str) -> bool:
+        """Return whether a path is in the directory of another execution."""
+        return bool(NAME.search(path)) and not any(self.path(one) in path for one in [*self._ids])
+
+    def relocated(self, data: bytes, imported_into: str) -> bytes:
+        """Return a file's content with this execution's paths. If it has come from another run, the
+        paths of that run meant the workspace with the leaf `imported_into`."""
+
+        def new(found: re.Match[str]) -> str | None:
+            leaf = found[4] if self._is_own(found[1]) else imported_into
+            return f"{self.path(leaf)}/{leaf}" if leaf else None
+
+        return _in_bytes(data, _ROOT, new)
+
+    def _is_own(self, identity: str) -> bool:
+        return identity in self._leaves or int(identity[:16], 16) in self._tokens
+
+    def _current(self, found: re.Match[str]) -> str | None:
+        leaf = self._leaves.get(found[1]) or found[4] or leaf_of("")
+        return self.path(leaf) if self._is_own(found[1]) else None
 
 
 def is_workspace_path(value: object) -> bool:
@@ -102,7 +198,7 @@ def is_workspace_path(value: object) -> bool:
 
 def portable(text: str) -> str:
     """Return a text in the form that identifies a call, which is the same under every lease."""
-    return _replace(text, NAME, lambda _: ("", _STAND_IN)) if MARK in text else text
+    return _replace(text, NAME, lambda _: _STAND_IN) if MARK in text else text
 
 
 def portable_bytes(data: bytes) -> bytes:
@@ -110,28 +206,10 @@ def portable_bytes(data: bytes) -> bytes:
     return portable(data.decode("latin-1")).encode("latin-1") if MARK_BYTES in data else data
 
 
-def rebased(data: bytes, tokens: Container[int], path: str) -> bytes:
-    """Return JSON in which `path` replaces the directories of the leases with these tokens."""
-    before, _, name = path.rpartition("/")
-    new = f"{before}/", name
-    return _in_bytes(data, NAME, lambda found: new if int(found[1], 16) in tokens else None)
-
-
-def moved(text: str, path: str) -> str:
-    """Return a text in which `path` replaces the directory of every lease, of whichever task."""
-    before, _, name = path.rpartition("/")
-    return _replace(text, NAME, lambda _: (f"{before}/", name))
-
-
-def relocated(data: bytes, tokens: Container[int], root: str) -> bytes:
-    """Return a file's content for the workspace at `root`. A path under one of these tokens stays
-    in its workspace. Any other came with the files from another run, and so meant this one."""
-    before, name, own = root.rsplit("/", 2)
-
-    def new(found: re.Match[str]) -> tuple[str, str]:
-        return f"{before}/", f"{name}/{found[4] if int(found[1], 16) in tokens else own}"
-
-    return _in_bytes(data, _ROOT, new)
+def moved(text: str, roots: Sequence[PurePath]) -> str:
+    """Return a text in which these roots replace those of earlier runs that had the same leaf."""
+    paths = {one.name: one.parent for one in roots}
+    return _replace(text, _BEFORE_LEAF, lambda found: str(paths.get(found[4], roots[0].parent)))
 
 
 def _in_bytes(data: bytes, pattern: re.Pattern[str], new: _Replacement) -> bytes:
@@ -142,10 +220,11 @@ def _in_bytes(data: bytes, pattern: re.Pattern[str], new: _Replacement) -> bytes
 def _replace(text: str, pattern: re.Pattern[str], new: _Replacement) -> str:
     parts, end = [], 0
     for found in pattern.finditer(text):
-        if (replacement := new(found)) is not None:
-            (before, name), start = replacement, found.start() - int(found[2], 16)
-            is_whole = start >= end and _checksum(text[start : found.start()]) == found[3]
-            parts += [text[end:start] + before if is_whole else text[end : found.start()], name]
+        if (path := new(found)) is not None:
+            start = found.start() - int(found[2], 16)
+            if start < end or _checksum(text[start : found.start()]) != found[3]:  # it has no base
+                start, path = found.start(), path[max(0, path.rfind(MARK)) :]
+            parts += [text[end:start], path]
             end = found.end()
     return "".join([*parts, text[end:]])
 

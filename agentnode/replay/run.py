@@ -45,7 +45,7 @@ from agentnode.replay.effects import Effects
 from agentnode.replay.history import Aside, History, drop_entry, failure_id
 from agentnode.replay.idempotency import IdempotencyKeys
 from agentnode.replay.journal import Journal, OnWritten, Written, insist
-from agentnode.replay.lease_paths import MARK_BYTES, new_lease_path, rebased
+from agentnode.replay.lease_paths import Directories
 from agentnode.replay.order import Order
 from agentnode.replay.outcomes import is_mismatch
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
@@ -115,6 +115,10 @@ class StepFiles(Protocol):
     """The part that workspaces have in one new step or effect: see `agentnode.workspace.files`.
     Only `watch` and `writes` belong to the step's own thread."""
 
+    @property
+    def must_restore(self) -> bool:
+        """True if `start` has work to do that a run without interruptions might not have."""
+
     def start(self) -> Awaitable[None]:
         """Return when the files are ready for a try."""
 
@@ -143,6 +147,11 @@ class StepFiles(Protocol):
 
 
 class RunFiles(Protocol):
+    @property
+    def has_directory(self) -> bool: ...
+
+    def calls_model(self, is_waiting: Callable[[], bool]) -> None: ...
+
     def check_thread(self, call: Call) -> None: ...
 
     def step(self, call: Call, slot: Slot, origin: Origin) -> StepFiles | None: ...
@@ -238,9 +247,15 @@ class Run(ABC):
         return any(": try " in key for key in self.history.asides)
 
     @cached_property
-    def lease_path(self) -> str:
-        """The directory for this execution's workspaces."""
-        return new_lease_path(self.held.claim.fencing_token)
+    def directories(self) -> Directories:
+        services = self.services
+
+        def namespace() -> str:  # an offline replay has no client
+            return (
+                "" if services.hold else services.client()._discovery.access.credentials.namespace
+            )
+
+        return Directories(self.held.claim, namespace)
 
     # ---- beginning and end
 
@@ -254,19 +269,9 @@ class Run(ABC):
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
         if entries:
-            self.entries = entries = self._in_force(self._with_own_paths(entries))
+            self.entries = entries = self._in_force(self.directories.load(entries))
             self.history.load(entries)
         await self._loaded(entries)
-
-    def _with_own_paths(self, entries: list[JournalEntry]) -> list[JournalEntry]:
-        """Outcomes may name files in the directories of earlier leases. Bytes stay as they are."""
-        tokens = {one.fencing_token for one in entries}
-        return [
-            one._replace(outcome=rebased(one.outcome, tokens, self.lease_path))
-            if MARK_BYTES in one.outcome and one.outcome[:1] in b'"[{'
-            else one
-            for one in entries
-        ]
 
     def is_sequential(self) -> bool:
         """Return whether the handler has only one branch."""

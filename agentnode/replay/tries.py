@@ -39,6 +39,7 @@ from coord.client.shielding import shielded
 from coord.common import clock
 
 _SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
+_KEEPS_FILES_MS: Final = 75_000  # a minute and its jitter
 _OTHER_STEPS_S: Final = 600  # they may depend on the step that waits for them to end
 _POLL_S: Final = 0.1
 _MAX_ERROR_CHARS: Final = 500
@@ -255,6 +256,16 @@ class Tries:
         if self._has_emitted:
             await self._restart_handler(f"{key};output")
 
+    def _keeps_files(self, pause_ms: float) -> bool:
+        """Return whether to wait on this worker, which saves the restore of a workspace. Unlike a
+        suspension, that counts toward the task's timeouts, so it may use only a part of them."""
+        run, claim = self._run, self._run.held.claim
+        if run.files is None or not run.files.has_directory or self._has_emitted:
+            return False
+        limits_ms = filter(None, (claim.attempt_timeout_ms, claim.progress_timeout_ms))
+        has_time = all(run.elapsed_ms + pause_ms < one / 4 for one in limits_ms)
+        return pause_ms <= _KEEPS_FILES_MS and has_time
+
     async def _restart_handler(self, key: str) -> None:
         """Suspend as soon as the other steps have ended. Those around this one run again."""
         run, slots, outer = self._run, [self._slot], self._outer
@@ -294,7 +305,8 @@ class Tries:
 
         # The handler does not expect to wait here, so no other task may take its concurrency key.
         run.waiting_begins()
-        run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout))
+        stays = due_ms is not None and self._keeps_files(due_ms - run.waits.now_ms())
+        run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout, stays))
         try:
             with self._hidden_from_handler():
                 await turn.wait()

@@ -90,6 +90,7 @@ class Pending:
     keep_concurrency: bool
     on_end: Callable[[Recorded | BaseException], None]
     has_timeout: Callable[[], bool]
+    keeps_worker: bool = False
     has_mail: bool | None = None  # whether its mailbox has a message; None: unknown
     has_yielded: bool = False  # to an outcome that might have cancelled it
 
@@ -231,7 +232,8 @@ class Waits:
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
         is_held_up = grace_s == 0 and (
-            self._has_timeout()
+            any(one.keeps_worker for one in self._pending)
+            or self._has_timeout()
             or len(self._mailboxes()) > _MAX_NAMES
             or self._handler.has_busy_lock()
         )

@@ -108,6 +108,16 @@ class Footprint:
         """True if it has written nothing."""
         return not (self.is_opaque or self._paths[Use.WRITE] or self._paths[Use.WRITE_BELOW])
 
+    @property
+    def is_untouched(self) -> bool:
+        """True if nothing shows that it has anything to do with the files."""
+        return not (self.is_opaque or any(self._paths.values()))
+
+    @property
+    def has_written(self) -> bool:
+        """True if it has written a file, or started a process that may have."""
+        return bool(self.has_process or self._paths[Use.WRITE] or self._paths[Use.WRITE_BELOW])
+
     def covers(self, path: str) -> bool:
         """Return whether it has written a path."""
         return path in self._paths[Use.WRITE] or self._is_below(Use.WRITE_BELOW, path)

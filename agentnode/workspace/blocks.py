@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from agentnode.replay.lease_paths import leaf_of
 from agentnode.replay.run import Run
 
 
@@ -24,5 +24,5 @@ blocks_around: Final[ContextVar[tuple[Opened, ...]]] = ContextVar("workspaces", 
 
 
 def root_of(run: Run, name: str) -> Path:
-    """Return the directory of a workspace. Its last part is the same under every lease."""
-    return Path(run.lease_path, hashlib.sha256(name.encode()).hexdigest()[:16] if name else "files")
+    """Return the directory of a workspace."""
+    return Path(run.directories.path(leaf_of(name)), leaf_of(name))

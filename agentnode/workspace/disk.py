@@ -1,4 +1,4 @@
-"""A worker's disk: the limits of a workspace, and the life of a lease's directory.
+"""A worker's disk: the limits of a workspace, and the life of its directory.
 
 The worker holds a file lock on each directory that it uses. The system releases that when the
 process ends, so any worker can tell which directories a crash has left behind."""
@@ -15,6 +15,7 @@ import shutil
 import threading
 import weakref
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +33,7 @@ _MAX_BYTES: Final = 1024**3
 _MAX_FILES: Final = 100_000
 _MIN_FREE_BYTES: Final = 1024**2
 _SWEEP_EVERY_S: Final = 60
-_SWEPT: Final = re.compile(NAME.pattern + "|coord-tmp-[0-9a-f]{16}")
+_SWEPT: Final = re.compile(f"({NAME.pattern}|coord-tmp-[0-9a-f]{{16}})([.][0-9a-f]{{8}})?")
 _SIZE: Final = pydantic.TypeAdapter(pydantic.ByteSize)
 _swept_s: dict[Path, float] = {}
 _owners: Final[weakref.WeakKeyDictionary[LeaseDirectory, int]] = weakref.WeakKeyDictionary()  # PIDs
@@ -55,55 +56,90 @@ def _setting(variable: str, default: int, parse: Callable[[str], int], example: 
     raise PermanentError(f"{variable} must be {example}, not {text!r:.80}")
 
 
-class LeaseDirectory:
-    """Creates the directory, and keeps other workers from removing it."""
+def is_full(base: str) -> bool:
+    return shutil.disk_usage(base).free < _MIN_FREE_BYTES
 
-    def __init__(self, path: str) -> None:
+
+class LeaseDirectory:
+    """Locks a directory, which it creates or empties. Raises BlockingIOError if that is locked."""
+
+    def __init__(self, path: str, *, waits: bool = False) -> None:
         self.path = Path(path)
         base = self.path.parent
         base.mkdir(mode=0o700, parents=True, exist_ok=True)
         if base.stat().st_uid not in (os.getuid(), 0) and not os.environ.get(BASE_VARIABLE):
             raise PermissionError(f"{base} belongs to another user")
-        self._unlock = weakref.finalize(self, os.close, self._create())
-        self._removing = threading.Lock()
-        self.had_processes = False
+        self._unlock = weakref.finalize(self, os.close, self._create(waits))
+        self._removing = threading.RLock()
+        self.clear(hangs_up=True)
         _owners[self] = os.getpid()
         if not 0 <= clock.now_s() - _swept_s.get(base, -_SWEEP_EVERY_S) < _SWEEP_EVERY_S:
             _swept_s[base] = clock.now_s()
             _in_background(lambda: _sweep(base))
 
-    def _create(self) -> int:
-        while True:  # a sweep may remove the directory before it is locked
-            self.path.mkdir(mode=0o700)
+    def _create(self, waits: bool) -> int:
+        while True:  # its holder or a sweep may remove the directory before it is locked
+            is_new = False
+            with contextlib.suppress(FileExistsError):
+                self.path.mkdir(mode=0o700, parents=True)
+                is_new = True
             with contextlib.suppress(FileNotFoundError):
-                descriptor = _open(self.path)
-                _lock(descriptor, waits=True)
-                if self.path.exists():
-                    return descriptor
-                os.close(descriptor)
+                if not is_new and self.path.lstat().st_uid != os.getuid():
+                    raise BlockingIOError(f"{self.path} belongs to another user")
+                return _locked(self.path, waits=waits)
 
-    def is_full(self) -> bool:
-        return shutil.disk_usage(self.path).free < _MIN_FREE_BYTES
+    def clear(self, *, hangs_up: bool, now: bool = False) -> None:
+        """Empty the directory immediately, so that a step that is still running finds no files
+        rather than some of them. Unless `now`, they are deleted in the background."""
+        with self._removing, contextlib.suppress(OSError):  # a later sweep tries again
+            if self._unlock.alive and (trash := contextvars.Context().run(_empty, self.path)):
+                delete = partial(_delete, trash, hangs_up=hangs_up)
+                delete() if now else _in_background(delete)
 
-    def remove(self) -> None:
-        _in_background(self.remove_now)
-
-    def remove_now(self) -> None:
+    def remove(self, *, hangs_up: bool = False, now: bool = False) -> None:
         with self._removing:
-            if self.had_processes:
-                hang_up(str(self.path))
+            self.clear(hangs_up=hangs_up, now=now)
             with contextlib.suppress(OSError):
-                # A step that is still running finds no files, rather than some of them.
-                for root in [*self.path.iterdir()]:
-                    root.rename(f"{root}.removed")
-            with contextlib.suppress(OSError):  # a later sweep tries again
-                remove_tree(self.path)
+                if self._unlock.alive:  # otherwise another execution may have the path by now
+                    contextvars.Context().run(self.path.rmdir)
             self._unlock()
+
+
+def neighbour_of(path: Path) -> str:
+    """Return a new path with this prefix, by which the users of moved files can still be found."""
+    return str(path.with_suffix(f".{secrets.token_hex(4)}"))
+
+
+def rename(source: Path, target: Path) -> None:
+    """A directory must be writable to get another parent."""
+    if source.is_symlink() or os.access(source, os.W_OK):
+        source.rename(target)
+    else:
+        source.chmod((mode := source.stat().st_mode) | 0o200)
+        source.rename(target).chmod(mode)
+
+
+def _empty(path: Path) -> Path | None:
+    """Move a directory's content to a neighbour, and return that."""
+    if not (names := os.listdir(path)):
+        return None
+    trash = Path(neighbour_of(path))
+    for name in names:
+        trash.mkdir(mode=0o700, exist_ok=True)
+        rename(path / name, trash / name)
+    return trash
+
+
+def _delete(path: Path, *, hangs_up: bool) -> None:
+    if hangs_up:
+        hang_up(str(path))
+    with contextlib.suppress(OSError):
+        remove_tree(path)
 
 
 def temporary_directory() -> LeaseDirectory:
     """Return a directory for other files of this worker, which is cleaned up in the same way."""
-    return LeaseDirectory(f"{base_directory()}/coord-tmp-{secrets.token_hex(8)}")
+    return LeaseDirectory(f"{base_directory()}/coord-tmp-{secrets.token_hex(8)}", waits=True)
 
 
 @atexit.register
@@ -112,7 +148,7 @@ def remove_own() -> None:
     running. A forked process leaves those of its parent alone."""
     for reference in _owners.keyrefs():
         if (directory := reference()) is not None and _owners[directory] == os.getpid():
-            directory.remove_now()
+            directory.remove(hangs_up=True, now=True)
 
 
 def remove_leftovers() -> None:
@@ -125,21 +161,27 @@ def remove_leftovers() -> None:
 def _sweep(base: Path) -> None:
     with contextlib.suppress(OSError):
         for path in [one for one in base.iterdir() if _SWEPT.fullmatch(one.name)]:
-            with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-                stack.callback(os.close, descriptor := _open(path))
-                _lock(descriptor, waits=False)
-                hang_up(str(path))
-                remove_tree(path)
+            with contextlib.suppress(OSError):
+                descriptor = _locked(path, waits=False)
+                try:  # a run may be waiting for the path, so this frees it first
+                    trash = path.rename(neighbour_of(path))
+                    _delete(trash, hangs_up=True)
+                finally:
+                    os.close(descriptor)
 
 
-def _lock(descriptor: int, *, waits: bool) -> None:
+def _locked(path: Path, *, waits: bool) -> int:
+    """Return a locked descriptor. Raises FileNotFoundError if the directory was removed."""
     import fcntl  # missing on Windows, where the SDK imports this module
 
-    fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
-
-
-def _open(path: Path) -> int:
-    return os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    with contextlib.ExitStack() as stack:
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        stack.callback(os.close, descriptor)
+        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
+        if not os.path.samestat(os.fstat(descriptor), path.lstat()):
+            raise FileNotFoundError(path)
+        stack.pop_all()
+        return descriptor
 
 
 def _in_background(work: Callable[[], None]) -> None:

@@ -3,7 +3,7 @@
 Before a step, each open workspace is made to show its recorded tree. After it, the step's outcome
 waits until its changes are stored. If files have changed while other steps are running, it also
 waits for those, and new steps wait too. A step does not count as running while one of its own inner
-steps is open."""
+steps is open, or if it cannot have made the changes."""
 
 from __future__ import annotations
 
@@ -13,25 +13,26 @@ import errno
 import itertools
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
-from agentnode.base.outcome import HeldBackError
+from agentnode.base.outcome import HeldBackError, ReplayAgainError
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.work.activity import current_work
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, name_of
 from agentnode.replay.history import aside_key
-from agentnode.replay.lease_paths import BASE_VARIABLE
+from agentnode.replay.lease_paths import BASE_VARIABLE, MARK
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope, current_step
 from agentnode.replay.slots import Slot
 from agentnode.workspace import access, groups, step_threads
 from agentnode.workspace.access import Use
-from agentnode.workspace.blocks import blocks_around, root_of
-from agentnode.workspace.disk import BYTES_VARIABLE, FILES_VARIABLE, LeaseDirectory
+from agentnode.workspace.blocks import blocks_around
+from agentnode.workspace.dependencies import Patterns, ignored
+from agentnode.workspace.disk import BYTES_VARIABLE, FILES_VARIABLE, is_full
 from agentnode.workspace.groups import Ending
 from agentnode.workspace.misuse import check_outer_steps, objection_to
 from agentnode.workspace.recovery import ConflictError
@@ -68,9 +69,13 @@ _DISK_IS_FULL: Final = (
 )
 
 
+class _OverlapError(Exception):
+    """Another step may have had a part in the changes, so they must wait for it."""
+
+
 class Files:
-    """`of`, `workspace`, `used`, `started_process` and `check_thread` work in any thread. The rest
-    belongs to the event loop, where it does its work in tasks that are no branches of the
+    """The methods for workspaces and the audit hook work in any thread, and so does `check_thread`.
+    The rest belongs to the event loop, where it does its work in tasks that are no branches of the
     handler."""
 
     def __init__(self, run: Run) -> None:
@@ -81,12 +86,12 @@ class Files:
         self._endings: list[Ending] = []
         self._replacing: set[Step] = set()
         self._is_holding = False  # the endings wait for the running steps
+        self._is_unexplained = False  # they have a change that no audit event explains
         self._failure: Exception | None = None  # after this, the files match no journal
         self._settling: asyncio.Task[None] | None = None
         self._reminder: asyncio.TimerHandle | None = None  # while the endings wait
         self._lock = asyncio.Lock()  # for the directories
         self._changed = asyncio.Event()
-        self._disk: LeaseDirectory | None = None
         access.install()
         step_threads.install()
 
@@ -100,28 +105,43 @@ class Files:
 
     # ---- workspaces
 
-    def workspace(self, name: str, ignore: Sequence[str], setup: Setup | None) -> Workspace:
+    def workspace(self, name: str, ignore: Patterns, setup: Setup | None) -> Workspace:
         """Return a workspace, whose directory is empty until a new step needs it."""
         with _creating:
             if (found := self._workspaces.get(name)) is None:
                 try:
-                    found = self._workspaces[name] = self._create(name, ignore)
+                    found = self._workspaces[name] = Workspace(
+                        self._run, name, ignore, self._numbers
+                    )
                 except FilesError as error:
                     raise PermanentError(str(error)) from None
-                except OSError as error:
-                    text = f"cannot create a workspace ({error}): check {BASE_VARIABLE}"
-                    self._run.break_with(HeldBackError(text))
-        if tuple(ignore) != tuple(found.ignore):
+        if ignored(ignore, has_setup=True) != ignored(found.ignore, has_setup=True):
             raise PermanentError("all blocks of one workspace must pass the same `ignore`")
         found.setup = setup or found.setup
         access.current_watcher.set(weakref.ref(self))
+        self._run.held.activity.directory = self._run.directories.base + MARK
         return found
 
-    def _create(self, name: str, ignore: Sequence[str]) -> Workspace:
-        self._disk = self._disk or LeaseDirectory(self._run.lease_path)
-        self._run.held.activity.directory = f"{self._disk.path}/"
-        (root := root_of(self._run, name)).mkdir(exist_ok=True)
-        return Workspace(self._run, name, root, ignore, self._numbers)
+    def left_block(self) -> None:
+        """Free the path of a named workspace, which the next holder of its lock needs."""
+
+        async def hide() -> None:
+            with contextlib.suppress(Exception):  # it is now the run's fatal error
+                await self._protected(self._hide_unused)
+
+        with contextlib.suppress(RuntimeError):  # the worker has ended
+            self._run.services.loop.call_soon_threadsafe(lambda: self._run.journal.keep(hide()))
+
+    async def _hide_unused(self) -> None:
+        for workspace in [*self._workspaces.values()]:
+            is_used = any(workspace in one.opened for one in self._steps.values())
+            is_used = is_used or bool(workspace.blocks) or self._is_in_use(workspace)
+            if self._run.is_recording and not is_used:
+                await workspace.hide()
+
+    @property
+    def has_directory(self) -> bool:
+        return any(one.home.is_occupied for one in [*self._workspaces.values()])
 
     def find(self, root: object) -> Workspace | None:
         """Return the open workspace with this root."""
@@ -141,7 +161,7 @@ class Files:
         if workspace is not None and (ending := self._awaited_ending(workspace)) is not None:
             ending.footprint.add(path, use)
             return
-        text = objection_to(path, workspace, step, self._run.lease_path)
+        text = objection_to(path, workspace, step, self._run.directories)
         if text and self._run.is_recording:
             self._run.break_with(ReplayError(text))
         if workspace is not None and step is not None:
@@ -156,10 +176,21 @@ class Files:
         return next((one for one in own if workspace in one.workspaces), None)
 
     def started_process(self) -> None:
-        if self._disk is not None:
-            self._disk.had_processes = True
         if (step := self._step_of(current_step())) is not None:
             step.footprint.is_opaque = step.footprint.has_process = True
+        for workspace in [*self._workspaces.values()]:
+            workspace.home.had_processes = True
+            if step is None or step.refusal:
+                workspace.is_suspect = True
+            else:
+                workspace.has_background = True
+
+    def calls_model(self, is_waiting: Callable[[], bool]) -> None:
+        """Note that the running step does nothing but wait for a model, while that is true."""
+        if (step := self._step_of(current_step())) is not None and step.awaits_model is None:
+            step.awaits_model = is_waiting
+            with contextlib.suppress(RuntimeError):  # the worker has ended
+                self._run.services.loop.call_soon_threadsafe(self.advance)
 
     def _step_of(self, scope: Scope | None) -> Step | None:
         while scope is not None and scope.owner is not self._run:  # a task that is called directly
@@ -197,6 +228,10 @@ class Files:
                 await self._protected(partial(self._prepare, step))
         except ConflictError as conflict:
             await self._park(conflict, step.origin)
+        except ReplayAgainError:
+            if self._run.running_effects and step.origin.scope is None:
+                await asyncio.wait(self._run.running_effects)  # or their outcomes would be lost
+            raise
         self._run.check()
 
     def _may_start(self, step: Step) -> bool:
@@ -206,15 +241,14 @@ class Files:
         if self._endings or not self._may_start(step) or step.slot not in self._steps:
             return  # the lock is fair, so they are recorded before the next try
         run = self._run
-        for workspace in [*self._workspaces.values()]:
-            users = [one for one in self._steps.values() if workspace in one.opened]
-            if not (users or workspace.blocks):
-                await workspace.hide()
-            elif step in users and not any(one.is_active for one in users):
+        await self._hide_unused()
+        for workspace in step.opened:
+            if not any(one.is_active for one in self._steps.values() if workspace in one.opened):
                 is_alone = run.is_sequential()
                 if not run.is_strict and step.outer is None and (is_alone or not run.in_threads):
                     workspace.recovery.check_order(is_alone=is_alone)
                 self._check_space()
+                workspace.is_suspect |= step.outer is not None and step.outer.footprint.has_written
                 if step.outer is not None and step.outer.refusal:
                     await workspace.check(step.outer.refusal)
                 await workspace.prepare()
@@ -228,6 +262,9 @@ class Files:
         await self._run.park(origin)
 
     # ---- the steps of the SDK
+
+    async def occupy(self, workspace: Workspace) -> None:
+        await self._protected(workspace.occupy)
 
     async def recorded_tree(self, workspace: Workspace) -> Tree:
         """Return what the recorded steps have left."""
@@ -299,14 +336,28 @@ class Files:
     def _has_active_steps(self) -> bool:
         return any(one.is_active for one in self._steps.values())
 
+    def _has_possible_writers(self) -> bool:
+        """Return whether a running step may have a part in the changes of the endings, or could be
+        disturbed when those are taken back."""
+        active = [one for one in self._steps.values() if one.is_active]
+        if not all(one.keeps_changes for one in self._endings):
+            return bool(active)
+        if self._is_unexplained:
+            return not all(one.is_model_call for one in active)
+        return not all(one.footprint.is_untouched for one in active)
+
     async def _settle(self) -> None:
         try:
             async with self._lock:
                 while self._endings and self._failure is None:
-                    if self._is_holding and self._has_active_steps():
+                    if self._is_holding and self._has_possible_writers():
                         return
                     await self._outlast_work()
-                    await self._record([*self._endings])
+                    try:
+                        await self._record([*self._endings])
+                        self._is_holding = self._is_unexplained = False
+                    except _OverlapError:
+                        self._is_holding = True
         except Exception as error:
             self.fail(error)
         finally:
@@ -352,35 +403,49 @@ class Files:
             self._reminder.cancel()
             self._reminder = None
 
-    async def _record(self, endings: list[Ending]) -> None:
-        was_alone = not self._has_active_steps()
+    def _confirm_alone(self, endings: list[Ending], was_alone: bool) -> None:
+        has_others = any(one.workspaces for one in self._endings[len(endings) :])
+        if not was_alone or has_others or self._has_possible_writers():
+            raise _OverlapError
+
+    async def _changes_of(self, endings: list[Ending]) -> dict[Workspace, Changes]:
+        was_alone = not self._has_possible_writers()
+        confirm = partial(self._confirm_alone, endings, was_alone)
         dirty: dict[Workspace, Changes] = {}
         try:
-            for workspace in dict.fromkeys(one for each in endings for one in each.workspaces):
-                if changes := await workspace.scan_after_step():
+            for workspace in groups.workspaces_of(endings):
+                if changes := await workspace.scan_after_step(is_alone=was_alone):
                     dirty[workspace] = changes
-            self._is_holding = bool(dirty) and not was_alone
         except FilesError:
-            if was_alone:
-                raise
-            self._is_holding = True  # a running step may yet remove the cause
-        if self._is_holding or (
-            dirty and (self._has_active_steps() or len(self._endings) > len(endings))
-        ):
-            self._is_holding = True
-            return
+            self._is_unexplained = True
+            confirm()  # a running step may yet remove the cause
+            raise
+        for workspace, changes in dirty.items():
+            confirm()
+            if any(one.is_running for one in self._steps.values()):
+                others = await workspace.background_paths(changes)
+                paths = [one for one in workspace.changed(changes) if one not in others]
+                self._is_unexplained |= not groups.explain(workspace, paths, endings)
+                confirm()
+                check_outer_steps(workspace, paths, self._steps.values(), self._endings)
+        return dirty
+
+    async def _record(self, endings: list[Ending]) -> None:
+        dirty = await self._changes_of(endings)
         if any(one.workspaces for one in endings) and not any(one.is_effect for one in endings):
             await self._check_space_after_step(None)
         if dirty and not (self._run.is_recording or any(one.items for one in endings)):
             raise TaskCancelledError(_ENDED)  # no step will need the files again
         for workspace, changes in dirty.items():
-            check_outer_steps(workspace, changes, self._steps.values(), self._endings)
+            members = [one for one in endings if workspace in one.workspaces]
             await groups.record(
-                workspace, changes, [o for o in endings if workspace in o.workspaces]
+                workspace, changes, members, partial(self._confirm_alone, endings, True)
             )
+        for workspace in groups.workspaces_of([one for one in endings if one.keeps_changes]):
+            await workspace.note_dependencies(workspace.tree.name)
         for ending in endings:
             if ending.replacement is not None:
-                await ending.replacement[0].commit(ending.replacement[1], [ending.member()])
+                await ending.replacement[0].replace(ending.replacement[1], ending.member())
         del self._endings[: len(endings)]
         for ending in endings:
             self._write(ending)
@@ -402,21 +467,20 @@ class Files:
         await self._protected(partial(self._check_space_after_step, error))
 
     def _check_space(self) -> None:
-        if self._disk is not None and self._disk.is_full():
+        if is_full(self._run.directories.base):
             raise OSError(errno.ENOSPC, "")
 
     async def _check_space_after_step(self, error: BaseException | None) -> None:
         """A step that has run out of space is not recorded, whatever it has returned. If that keeps
         happening, the step itself is the cause, and repeating it could cost money."""
-        run, disk = self._run, self._disk
-        is_full = isinstance(error, OSError) and error.errno in _NO_SPACE
-        if disk is None or not (is_full or disk.is_full()):
+        run, base = self._run, self._run.directories.base
+        if not ((isinstance(error, OSError) and error.errno in _NO_SPACE) or is_full(base)):
             return
         key = aside_key("the workspace", _FULL_DISK, run.held.claim.fencing_token)
         await run.journal.write_in_order(JournalWrite(JournalState.STEP, key, b"null"))
         count = 1 + sum(f": {_FULL_DISK} " in one for one in run.history.asides)
         if count % _FULL_DISKS_TO_PARK == 0:
-            problem = _DISK_IS_FULL.format(base=disk.path.parent)
+            problem = _DISK_IS_FULL.format(base=base)
             run.note_change(f"{count} steps ran out of space, and {problem}. Then use --keep")
         raise OSError(errno.ENOSPC, "")
 
@@ -426,8 +490,8 @@ class Files:
             error = PermanentError(str(error).rstrip(".") + _RAISE_THE_LIMIT)
         elif isinstance(error, FilesError) or getattr(error, "reason", "") == "LIMIT_EXCEEDED":
             error = PermanentError(str(error))
-        elif isinstance(error, OSError) and error.errno in _NO_SPACE and self._disk is not None:
-            error = HeldBackError(_DISK_IS_FULL.format(base=self._disk.path.parent))
+        elif isinstance(error, OSError) and error.errno in _NO_SPACE:
+            error = HeldBackError(_DISK_IS_FULL.format(base=self._run.directories.base))
         self._failure = self._failure or error
         self._is_holding = False
         self._changed.set()
@@ -492,11 +556,17 @@ class Files:
         finally:
             self._failure = self._failure or TaskCancelledError(_ENDED)
             self.advance()
-            if (disk := self._disk) is not None and self._lock.locked():
+            works = self._run.held.activity.unfinished()
+
+            def remove(_: object = None) -> None:
+                for workspace in [*self._workspaces.values()]:
+                    workspace.home.close(lambda: any(one.is_busy() for one in works))
+
+            if self._lock.locked():
                 # A callback also runs if the task is cancelled, as when a test kills its worker.
-                self._run.journal.keep(self._unlocked()).add_done_callback(lambda _: disk.remove())
-            elif disk is not None:
-                disk.remove()
+                self._run.journal.keep(self._unlocked()).add_done_callback(remove)
+            else:
+                remove()
 
     async def _unlocked(self) -> None:
         async with self._lock:

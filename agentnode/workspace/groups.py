@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from agentnode.base.outcome import ReplayAgainError
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import RetryLater
 from agentnode.replay.calls import Call, Kind
@@ -18,7 +19,7 @@ from coord.client.files.tree import Changes, Tree
 _MAX_LISTED_PATHS: Final = 1_000
 _INSEPARABLE: Final = (
     "the changes of {call} cannot be taken back, because they cannot be told from those of the"
-    " steps that ran at the same time. The next attempt repeats all of these steps. To retry one of"
+    " steps that ran at the same time. All of these steps are repeated. To retry one of"
     " them alone, run them one after another or as children"
 )
 
@@ -36,12 +37,18 @@ class Ending(NamedTuple):
     replacement: tuple[Workspace, Tree] | None = None
     is_in_graph: bool = False  # see `Step.hand_over`
     is_cleanup: bool = False
+    is_model_call: bool = False
+    is_retried: bool = False  # another try follows, and this one is counted in the journal
     is_written: bool = False  # ahead of its changes
+
+    @property
+    def is_success(self) -> bool:
+        return bool(self.items) and self.items[-1].key == self.key
 
     @property
     def keeps_changes(self) -> bool:
         is_final = self.is_effect or not self.is_in_graph
-        return bool(self.items) and (is_final or self.items[-1].key == self.key)
+        return bool(self.items) and (is_final or self.is_success)
 
     @property
     def is_effect(self) -> bool:
@@ -53,23 +60,62 @@ class Ending(NamedTuple):
         return Member(key, self.is_effect, key != self.key, self.is_nested, changed, *context)
 
 
-async def record(workspace: Workspace, changes: Changes, endings: Sequence[Ending]) -> None:
-    """Store the changes of these steps, and write their commit."""
-    if not any(one.keeps_changes for one in endings):
-        await workspace.roll_back()
-        return
-    shares = _Shares(workspace, changes, endings) if len(endings) > 1 else None
+def workspaces_of(endings: Sequence[Ending]) -> list[Workspace]:
+    return list(dict.fromkeys(one for each in endings for one in each.workspaces))
+
+
+def explain(workspace: Workspace, paths: Sequence[str], endings: Sequence[Ending]) -> bool:
+    """Return whether Python has seen these steps write all of these paths."""
+    return all(any(o.footprint.covers(f"{workspace.root}/{p}") for o in endings) for p in paths)
+
+
+async def _own_changes(
+    workspace: Workspace, changes: Changes, endings: Sequence[Ending]
+) -> Changes:
+    """Return the changes without those that are known to come from background processes."""
+    if workspace.has_background and all(one.is_model_call for one in endings):
+        return {}
+    others = await workspace.background_paths(changes)
+    others = {one for one in others if not explain(workspace, [one], endings)}
+    return {path: entry for path, entry in changes.items() if path not in others}
+
+
+async def record(
+    workspace: Workspace, changes: Changes, endings: Sequence[Ending], confirm: Callable[[], None]
+) -> None:
+    """Store the changes of these steps, and write their commit unless `confirm` raises."""
+    if all(one.is_success for one in endings):
+        await workspace.save(changes, [one.member() for one in endings], confirm=confirm)
+    elif own := await _own_changes(workspace, changes, endings):  # the others can wait
+        try:
+            await _record_failures(workspace, changes, own, endings, confirm)
+        except ReplayAgainError as error:
+            if all(one.keeps_changes or one.is_retried for one in endings):
+                raise
+            raise RetryLater(0, str(error)) from None  # nothing else would limit the repeats
+
+
+async def _record_failures(
+    workspace: Workspace,
+    changes: Changes,
+    own: Changes,
+    endings: Sequence[Ending],
+    confirm: Callable[[], None],
+) -> None:
     members, undone = [], set[str]()
+    shares = _Shares(workspace, own, endings) if len(endings) > 1 else None
+    if not any(one.keeps_changes for one in endings):
+        await workspace.switch(workspace.tree, own, keep=changes.keys() - own.keys())
+        return
     for ending in endings:
-        is_success = ending.items and ending.items[-1].key == ending.key
-        own = None if shares is None or is_success else shares.of(ending)
+        paths = None if shares is None or ending.is_success else shares.of(ending)
         if ending.keeps_changes:
-            members.append(ending.member(own if len(own or ()) <= _MAX_LISTED_PATHS else None))
-        elif own is None:
-            raise RetryLater(0, _INSEPARABLE.format(call=ending.call))
+            members.append(ending.member(paths if len(paths or ()) <= _MAX_LISTED_PATHS else None))
+        elif paths is None:
+            raise ReplayAgainError(_INSEPARABLE.format(call=ending.call))
         else:
-            undone.update(own)
-    await workspace.save(changes, undone, members)
+            undone.update(paths)
+    await workspace.save(changes, members, undone, confirm)
 
 
 class _Shares:
@@ -81,6 +127,8 @@ class _Shares:
 
     def of(self, ending: Ending) -> list[str] | None:
         """Return the paths that only this step has changed, or None if that is uncertain."""
+        if ending.is_model_call:
+            return []
         writers = self._writers = self._writers or self._find_writers()
         if not all(writers.values()):
             is_suspect = ending.footprint.is_opaque

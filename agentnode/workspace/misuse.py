@@ -6,11 +6,10 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay.lease_paths import NAME
+from agentnode.replay.lease_paths import Directories
 from agentnode.workspace.groups import Ending
 from agentnode.workspace.step import Step
 from agentnode.workspace.workspace import Workspace, described
-from coord.client.files.tree import Changes
 
 _OUTSIDE_A_STEP: Final = (
     "the handler uses {path!r} in its workspace outside a step. A replay restores the files only"
@@ -22,7 +21,7 @@ _OUTSIDE_THE_BLOCK: Final = (
 )
 _OF_ANOTHER_LEASE: Final = (
     "{call} uses {path!r}, which is the path that a workspace had in another execution. Store and"
-    " pass on paths relative to the root, because that changes whenever a run resumes"
+    " pass on paths relative to the root, because that can change when a run resumes"
 )
 _BEFORE_INNER_STEP: Final = (
     "{call} changed {paths} in the workspace, and then made a step of its own. After a crash it"
@@ -39,10 +38,12 @@ _READ_BEFORE_INNER_STEP: Final = (
 )
 
 
-def objection_to(path: str, workspace: Workspace | None, step: Step | None, lease_path: str) -> str:
+def objection_to(
+    path: str, workspace: Workspace | None, step: Step | None, directories: Directories
+) -> str:
     """Return why a step, or else the handler, may not use a path in this workspace, or ""."""
     if workspace is None:
-        if step is not None and NAME.search(path) and lease_path not in path:
+        if step is not None and directories.is_foreign(path):
             return _OF_ANOTHER_LEASE.format(call=step.call, path=path)
         return ""
     relative = path.removeprefix(str(workspace.root)).lstrip("/") or "."
@@ -54,13 +55,12 @@ def objection_to(path: str, workspace: Workspace | None, step: Step | None, leas
 
 
 def check_outer_steps(
-    workspace: Workspace, changes: Changes, steps: Collection[Step], endings: Sequence[Ending]
+    workspace: Workspace, changed: Sequence[str], steps: Collection[Step], endings: Sequence[Ending]
 ) -> None:
     """An outer step that runs again finds the changes of its recorded inner steps. Raise
     ReplayError if that could make a difference to it."""
 
     def check(step: Step, has_used: Callable[[str], bool], text: str) -> None:
-        changed = workspace.changed(changes)
         if paths := [one for one in changed if has_used(f"{workspace.root}/{one}")]:
             raise ReplayError(text.format(call=step.call, paths=described(paths)))
 

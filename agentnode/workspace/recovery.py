@@ -34,7 +34,7 @@ _AHEAD: Final = (
 class ConflictError(Exception):
     """The run cannot continue without an operator, who can rerun it from `entry`."""
 
-    def __init__(self, reason: str, entry: JournalEntry) -> None:
+    def __init__(self, reason: str, entry: JournalEntry | None = None) -> None:
         super().__init__(reason)
         self.entry = entry
 
@@ -74,6 +74,8 @@ class Recovery:
         self._last_outer: JournalEntry | None = None  # the last member that is not in another step
         self._last_cleanup: JournalEntry | None = None  # likewise, in an `except` or `finally`
         self.unfinished_effects: set[str] = set()  # they may still be recorded, without a lease
+        self.trees: set[str] = set()  # of the commits that count
+        self.is_imported = False  # the last change has replaced the files by a stored tree
         commits = [one for one in commits_in(run.entries) if one.workspace == workspace]
         outcomes = Outcomes(run.entries if commits else ())
         for commit in commits:
@@ -96,11 +98,13 @@ class Recovery:
         self.unfinished_effects.update(one.key for one in gone if one.is_effect)
         if gone and not kept:
             return
+        self.trees.add(commit.tree)
         if commit.basis == self.basis and all(one.changed == [] for one in gone):
             self._start, self._replayed = commit.tree, []
         elif kept:
             self._replayed.append(_Replayed(commit, sorted(kept), gone))
         if kept:
+            self.is_imported = kept[0].key.startswith(("ctx.workspace.", "ctx.restore_files"))
             self.basis = next_basis(self.basis, commit, gone)
 
     @property

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import JournalWrite
@@ -18,6 +18,8 @@ from agentnode.workspace.access import Footprint
 from agentnode.workspace.groups import Ending
 from agentnode.workspace.workspace import Workspace
 from coord.client.files.tree import Tree
+
+_MODEL_CLIENTS: Final = ("openai.", "anthropic.", "litellm.")
 
 
 class Coordinator(access.Watcher, Protocol):
@@ -52,12 +54,25 @@ class Step:
         self.is_in_graph: bool = outer is not None and bool(outer.refusal or outer.is_in_graph)
         self.is_running = False
         self._has_begun = False  # its function has been called since `start`
+        self.awaits_model: Callable[[], bool] | None = None  # from its first request on
         self.replacement: tuple[Workspace, Tree] | None = None
 
     @property
     def is_active(self) -> bool:
         """True if its own code may be changing files."""
         return self.is_running and bool(self.workspaces) and not (self.inner_steps or self.refusal)
+
+    @property
+    def is_model_call(self) -> bool:
+        """True if it has done nothing but ask a model. Any other step might be writing through a
+        shell session or a container, of which Python sees nothing."""
+        is_client = str(getattr(self.call.function, "__module__", "")).startswith(_MODEL_CLIENTS)
+        is_asking = is_client or (self.awaits_model is not None and self.awaits_model())
+        return is_asking and self.footprint.is_untouched
+
+    @property
+    def must_restore(self) -> bool:
+        return not all(one.is_ready for one in self.opened)
 
     def hand_over(self, refusal: str) -> None:
         """Leave the files to the inner steps, because a framework resumes this step at checkpoints
@@ -71,7 +86,7 @@ class Step:
         return self._files.start(self)
 
     def watch(self) -> None:
-        self._has_begun = True
+        self._has_begun, self.awaits_model = True, None
         access.current_watcher.set(weakref.ref(self._files))
 
     def writes(self) -> Callable[[], bool]:
@@ -104,7 +119,7 @@ class Step:
     async def _wait_for(self, items: Sequence[JournalWrite]) -> Any:
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         ending = self._ending(items, lambda one: None if answer.done() else answer.set_result(one))
-        self._files.add(ending)
+        self._files.add(ending._replace(is_retried=not items))
         if isinstance(result := await answer, Exception):
             raise result
         return result
@@ -118,7 +133,7 @@ class Step:
         is_success = bool(items) and items[-1].key == self.slot.key
         replacement = self.replacement if is_success else None
         identity = self.call, self.slot.key, self.outer is not None
-        rest = replacement, self.is_in_graph, self.origin.cleanup
+        rest = replacement, self.is_in_graph, self.origin.cleanup, self.is_model_call
         return Ending(*identity, workspaces, self.footprint, items, on_written, *rest)
 
     def end(self) -> None:

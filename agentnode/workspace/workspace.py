@@ -5,43 +5,65 @@ from __future__ import annotations
 import gc
 import inspect
 import itertools
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import json
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from agentnode.errors import ReplayError
+from agentnode.base.outcome import ReplayAgainError
+from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.base.work.trees import start_time
+from agentnode.errors import ReplayError, RetryLater
+from agentnode.replay.history import aside_key
 from agentnode.replay.journal import insist
-from agentnode.replay.lease_paths import MARK_BYTES
+from agentnode.replay.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
 from agentnode.replay.run import Run
+from agentnode.workspace import dependencies
+from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.disk import limits
-from agentnode.workspace.recovery import Recovery, next_basis, undoing, with_parents
+from agentnode.workspace.home import Home
+from agentnode.workspace.recovery import (
+    ConflictError,
+    Recovery,
+    is_directory,
+    next_basis,
+    parents_of,
+    undoing,
+    with_parents,
+)
 from agentnode.workspace.relocating import relocate
+from agentnode.workspace.stored_secrets import warn_of_secrets
 from coord.client.blobs.chunks import off_loop
+from coord.client.files import git
 from coord.client.files.commits import Commit, Member
 from coord.client.files.directory import Directory
-from coord.client.files.errors import FilesError
-from coord.client.files.manifests import derive_tree
+from coord.client.files.errors import ChangedError, FilesError
+from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.stored import TaskBlobs
-from coord.client.files.tree import EMPTY, Changes, Tree, is_same
+from coord.client.files.tree import EMPTY, Changes, Tree, diff, is_same
+from coord.client.runs.restores import restore_item
+from coord.common import clock
 
 _T = TypeVar("_T")
 
 Setup = Callable[[Path], object]
 
-DEPENDENCIES: Final = (".venv", "venv", "node_modules")
-_CACHES: Final = ("__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache", "*.egg-info")
-IGNORED: Final = tuple(f"{one}/" for one in (*DEPENDENCIES, *_CACHES))
 _SHOWN_PATHS: Final = 3
 _OUTSIDE: Final = (
     "{paths} in the workspace changed outside a step, so a resumed run would not have that change."
-    " Make it in a step, which must wait for the processes and threads that it starts, or add the"
+    " Make it in a step, which must wait for the threads that it starts, or add the"
     " path to `ignore`. A step that has steps of its own may change files only in those, or after"
     " the last one"
 )
-_BY_SETUP: Final = (
-    "the workspace's setup changed {paths}, so the files no longer match the run's steps. It may"
-    " only build what `ignore` covers"
+_STILL_OPEN: Final = (
+    "{paths} in the workspace is open for writing, so its changes cannot be taken back in place."
+    " The run continues from its recorded files. To avoid that, close it at the end of each step"
+)
+_NOT_RELOCATED: Final = (
+    "the workspace has a new path, but {paths} is binary and still has the old one. Store paths"
+    " relative to the root"
 )
 _NOT_REBUILT: Final = (
     "{paths} in the workspace is ignored, so a resumed run would not have it. Rebuild it with"
@@ -67,19 +89,33 @@ def described(paths: Sequence[str]) -> str:
 class Workspace:
     """`name` is "" for the run's own. Only one of its coroutines may run at a time."""
 
-    def __init__(
-        self, run: Run, name: str, root: Path, ignore: Sequence[str], numbers: Iterator[int]
-    ) -> None:
-        self.name, self.root, self.ignore = name, root, ignore
+    def __init__(self, run: Run, name: str, ignore: Patterns, numbers: Iterator[int]) -> None:
+        self.name, self.ignore, self.home = name, ignore, Home(run, name)
+        self.root = self.home.root
         self.setup: Setup | None = None
         self.blocks: set[object] = set()  # that are open
         self.tree = EMPTY  # what the recorded steps have left, once it is recovered
-        self._run, self._numbers = run, numbers
-        self._directory = Directory(root, ignore, limits())
+        self.has_background = False  # a process may change files between steps
+        self.is_suspect = False  # since the last check, so may have code that is not allowed to
         self.recovery = Recovery(run, name)
-        self._basis = self.recovery.basis
-        self._is_recovered = self._is_hidden = self._needs_setup = False
         self.blobs = TaskBlobs(run.services.client()._core, *run.held.key)
+        self._run, self._numbers = run, numbers
+        self._patterns = dependencies.ignored(ignore, has_setup=False)
+        self._directory = Directory(self.root, self._patterns, limits())
+        self._basis = self.recovery.basis
+        self._is_recovered = self._needs_setup = self._is_restoring = False
+        self._is_imported = self.recovery.is_imported or self.recovery.is_rebuilt
+        self._earlier: Changes = {}  # what had changed in the background before the running steps
+        self._steps_began_s = 0.0
+        self._misfit = ""  # why this worker cannot run the stored dependencies
+        self._installed = set[object]()
+        self.built = self._recorded_build()  # the tree that the ignored dependencies are for
+
+    @property
+    def is_ready(self) -> bool:
+        """True if a step can start without a restore."""
+        is_shown = self.home.is_occupied and self._directory.tree.name == self.tree.name
+        return is_shown and self._is_recovered and not (self._needs_setup or self._is_restoring)
 
     async def insist(self, request: Callable[[], Awaitable[_T]]) -> _T:
         """Repeat requests through an outage of the cluster."""
@@ -94,65 +130,150 @@ class Workspace:
             await self.commit(self.tree, [])
         self._is_recovered = True
 
+    async def occupy(self) -> None:
+        await self.home.occupy()
+        if self.root != self.home.root:  # it has moved before the handler got the path
+            self.root = self.home.root
+            self._directory = Directory(self.root, self._patterns, limits())
+
+    # ---- between steps
+
     async def prepare(self) -> None:
         """Make the directory show the recorded tree. No step may be changing it."""
-        if self._is_hidden:
-            await off_loop(partial(self._hidden.rename, self.root))
-            self._is_hidden = False
+        if self._misfit:
+            raise ConflictError(self._misfit)
+        began_s, self._is_restoring = clock.now_s(), not self.is_ready
+        patterns = dependencies.ignored(self.ignore, has_setup=self.setup is not None)
+        if patterns != self._patterns:
+            self._patterns = patterns
+            self._directory.set_ignore(patterns)
+        await self.occupy()
         await self.check()
         await self.recover()
-        is_shown = self._directory.tree.name == self.tree.name
-        if not is_shown and (marked := await self._restore(self.tree)):
-            await self._relocate(marked)
-        needs_setup, self._needs_setup = self._needs_setup, False
-        if needs_setup and self.setup is not None and self.tree.entries:
-            with self._run.held.activity.step("the workspace's setup", bool):
-                if inspect.isawaitable(work := await off_loop(partial(self.setup, self.root))):
-                    await work
-            await self.check(_BY_SETUP)
+        if restores := self._directory.tree.name != self.tree.name:
+            await self._restore()
+        if self._needs_setup and self.setup is not None and self.tree.entries:
+            await self._set_up(self.setup)
+            restores = True
+        if restores:
+            token = self._run.held.claim.fencing_token
+            item = restore_item(clock.now_s() - began_s, next(self._numbers), token)
+            await self._run.journal.write_in_order(item)
+        self._needs_setup = self._is_restoring = False
+        self._steps_began_s = time.monotonic()
 
-    async def _relocate(self, paths: set[str]) -> None:
-        own = {
-            self._run.held.claim.fencing_token,
-            *(one.fencing_token for one in self._run.entries),
-        }
-        await off_loop(partial(relocate, self.root, paths, own))
-        if changes := await self.scan():
-            await self.save(changes, set(), [])
+    async def _restore(self) -> None:
+        shown = self._directory.tree
+        replaced = {*diff(shown, self.tree), *self._earlier} if shown.entries else ()
+        self._steps_began_s, self._earlier = time.monotonic(), {}
+        has_changed = await self.switch(self.tree, replaced)
+        marks = await off_loop(partial(dependencies.foreign_marks, self.root, self.tree.entries))
+        if marks and not self._run.is_kept(reason := min(marks.values())):
+            self._misfit = reason
+            raise ConflictError(reason)
+        for mark in marks:
+            await off_loop((self.root / mark).rmdir)
+        if has_changed or marks:
+            await self.save(await self._directory.scan(), [])
 
     async def check(self, message: str = _OUTSIDE) -> None:
-        """Raise ReplayError if the directory has changed since the last step."""
-        if not self._is_hidden and (paths := self.changed(await self.scan())):
-            raise ReplayError(message.format(paths=described(paths)))
+        """Raise ReplayError if the directory has changed since the last step, unless background
+        processes explain that. Their changes join the next commit."""
+        if not self.home.is_shown:
+            return
+        is_suspect, self.is_suspect = self.is_suspect, False
+        earlier, self._earlier = self._earlier, await self._directory.scan()
+        paths = set(self.changed(self._earlier))
+        if paths and self.has_background and self.home.is_occupied:
+            paths = {one for one in paths if earlier.get(one, ...) != self._earlier[one]}
+            paths = paths - await off_loop(self.home.being_written) if is_suspect else set()
+        if paths and not self.home.is_private:
+            await self.home.move()  # at a new path, only the handler can be the cause
+        if paths:
+            raise ReplayError(message.format(paths=described([*paths])))
 
     async def hide(self) -> None:
         """Move the directory away, so that a step after the block fails in every execution."""
-        if not self._is_hidden:
-            await self.check()
-            await off_loop(partial(self.root.rename, self._hidden))
-            self._is_hidden = True
+        await self.check()
+        await off_loop(self.home.hide)
 
-    @property
-    def _hidden(self) -> Path:
-        return self.root.with_name(f"{self.root.name}.closed")
+    # ---- setup
 
-    async def scan(self) -> Changes:
-        return await self._directory.scan()
+    async def _set_up(self, setup: Setup) -> None:
+        """Keep the new files of `setup`, such as a generated module. Undo its other changes,
+        because a person may have approved the files as they were."""
+        built = self.tree
+        try:
+            await self._call(setup)
+        except Exception:  # a step may have left a manifest that does not match its lock file
+            if self.built in ("", self.tree.name):
+                raise
+            built = await self.insist(partial(load_tree, self.blobs, self.built))
+            await self.switch(built)
+            await self._call(setup)
+            await self.switch(self.tree)
+        if await off_loop(self.home.users):
+            self.has_background = self.home.had_processes = True
+        self._earlier, stored = {}, self.tree.entries
+        if changes := await self._settled_scan():
+            files = {path for path, entry in stored.items() if not is_directory(entry)}
+            new = {p for p in changes if p not in stored and files.isdisjoint(parents_of(p))}
+            if new:
+                await self.save(changes, [], only=new)
+            await self.switch(self.tree, keep=await off_loop(self.home.being_written))
+        await self.note_dependencies(built.name)
 
-    async def scan_after_step(self) -> Changes:
+    async def _call(self, setup: Setup) -> None:
+        with self._run.held.activity.step("the workspace's setup", bool):
+            if inspect.isawaitable(work := await off_loop(partial(setup, self.root))):
+                await work
+
+    async def note_dependencies(self, tree: str) -> None:
+        """If the ignored dependencies have changed, record that they are for this tree."""
+        if self.setup is not None:
+            look = partial(dependencies.installed, self.root, self._directory.skipped)
+            earlier, self._installed = self._installed, await off_loop(look)
+            if self._installed and self._installed != earlier:
+                await self.record_build(tree, self.tree.name)
+
+    async def record_build(self, built: str, tree: str) -> None:
+        """The record counts as long as a commit of `tree` does."""
+        claim = self._run.held.claim
+        if built != self.built and claim.feature_level >= STABLE_PATHS_LEVEL:
+            self.built, what = built, f"built {self.root.name} {next(self._numbers)}"
+            key = aside_key("the workspace", what, claim.fencing_token)
+            item = JournalWrite(JournalState.STEP, key, json.dumps([built, tree]).encode())
+            await self._run.journal.write_in_order(item)
+
+    def _recorded_build(self) -> str:
+        asides, mark = self._run.history.asides, f"the workspace: built {self.root.name} "
+        found = [json.loads(one.outcome) for key, one in asides.items() if mark in key]
+        return str(["", *(built for built, tree in found if tree in self.recovery.trees)][-1])
+
+    # ---- after a step
+
+    async def scan_after_step(self, *, is_alone: bool) -> Changes:
         """`with sqlite3.connect()` leaves its connection to the garbage collector, which would
         merge the write-ahead log into the database at some later time."""
-        changes = await self.scan()
-        if any(entry and path.endswith("-wal") for path, entry in changes.items()):
+        scan = self._settled_scan if is_alone else self._directory.scan
+        changes = await scan()
+        written = [path for path, entry in changes.items() if entry]
+        if must_repeat := any(path.endswith("-wal") for path in written):
             gc.collect()
-            changes = await self.scan()
+        if is_alone and ... in self.ignore and (folders := dependencies.installed_in(written)):
+            await off_loop(partial(dependencies.mark_platform, self.root, folders))
+            must_repeat = True
+        changes = await scan() if must_repeat else changes
         self._check_dependencies(changes)
         return changes
+
+    def _settled_scan(self) -> Awaitable[Changes]:
+        return self._directory.settled_scan(lambda: bool(self.home.users()))
 
     def _check_dependencies(self, changes: Changes) -> None:
         """Raise FilesError if a step has left dependencies that no restore would rebuild. The step
         is then not recorded, so a retry of the same code cannot continue without them."""
-        paths = [one for one in self._directory.skipped if one.rpartition("/")[2] in DEPENDENCIES]
+        paths = dependencies.folders_in(self._directory.skipped)
         if not paths:
             return
         if self.setup is None:
@@ -165,17 +286,55 @@ class Workspace:
         known = self._directory.tree.entries
         return [path for path, entry in changes.items() if not is_same(entry, known.get(path))]
 
-    async def save(self, changes: Changes, undone: set[str], members: list[Member]) -> None:
-        """Store the changes of the last scan, except that the `undone` paths are taken back."""
-        tree = await self.insist(partial(self._directory.save, self.blobs, changes))
+    async def background_paths(self, changes: Changes) -> set[str]:
+        """Return the paths that had changed before the running steps, and the logs of processes
+        that are older than those. A repository is taken back only as a whole."""
+        paths = {one for one, entry in self._earlier.items() if changes.get(one, ...) == entry}
+        return {one for one in paths | await self._logs() if not git.is_inside(one)}
+
+    async def _logs(self) -> set[str]:
+        find = partial(self.home.logs, start_time(self._steps_began_s))
+        return await off_loop(find) if self.has_background else set()
+
+    async def save(
+        self,
+        changes: Changes,
+        members: list[Member],
+        undone: Collection[str] = (),
+        confirm: Callable[[], object] = bool,
+        only: Collection[str] | None = None,
+    ) -> None:
+        """Store the changes of the last scan, or `only` some, and take back the `undone` paths.
+        If `confirm` raises, the next scan finds the changes again."""
+
+        def store() -> Awaitable[Tree]:
+            chosen = {path: one for path, one in changes.items() if only is None or path in only}
+            return self._directory.save(self.blobs, chosen)
+
+        shown = self._directory.tree
+        try:
+            tree = await self.insist(store)
+        except ChangedError:
+            confirm()
+            if not self.has_background:
+                raise
+            changes = await self._settled_scan()
+            tree = await self.insist(store)
+        self._directory.tree = shown
+        confirm()
+        self._directory.tree, self._earlier = tree, {}
+        await warn_of_secrets(self._run, self.root, self.tree, changes)
         if undone:
             back = with_parents(undoing(self.tree, tree, undone.__contains__), tree, self.tree)
             tree = await self.insist(partial(derive_tree, self.blobs, tree, back))
-            await self._restore(tree)
+            await self.switch(tree, undone)
         await self.commit(tree, members)
+        self._is_imported &= not members
 
-    async def roll_back(self) -> None:
-        await self._restore(self.tree)
+    async def replace(self, tree: Tree, member: Member) -> None:
+        """Record a tree that may come from another run. The next step restores it."""
+        self._is_imported = True
+        await self.commit(tree, [member])
 
     async def commit(self, tree: Tree, members: list[Member]) -> None:
         """Record a tree. The caller must write the outcomes of the members next."""
@@ -185,6 +344,42 @@ class Workspace:
         self.tree = tree
         self._basis = next_basis(self._basis, commit) if members else self._basis
 
-    def _restore(self, tree: Tree) -> Awaitable[set[str]]:
+    async def switch(
+        self, tree: Tree, replaced: Collection[str] = (), keep: Collection[str] = ()
+    ) -> bool:
+        """Put a tree on disk, and return whether paths in its files were corrected. Ends the
+        execution if a `replaced` file is open, because later writes to it would be lost."""
+        keep = {*keep, *await self._logs()}
+        if (paths := {*replaced} - keep) and paths & await off_loop(self.home.being_written):
+            gc.collect()  # the failed step may have dropped it
+            if paths := paths & await off_loop(self.home.being_written):
+                raise ReplayAgainError(_STILL_OPEN.format(paths=described([*paths])))
+        leaf, rewritten, stale = (
+            self.root.name if self._is_imported else "",
+            set[str](),
+            list[str](),
+        )
+
+        def rewrite(marked: set[str]) -> set[str]:
+            relocated = partial(self._run.directories.relocated, imported_into=leaf)
+            rewritten.update(relocate(self.root, marked, relocated, stale))
+            return rewritten
+
         self._needs_setup = True
-        return self.insist(partial(self._directory.restore, self.blobs, tree, MARK_BYTES))
+        restore = partial(
+            self._directory.restore,
+            self.blobs,
+            tree,
+            MARK_BYTES,
+            rewrite,
+            **({"keep": keep} if keep else {}),
+        )
+        try:
+            await self.insist(restore)
+        except (
+            ChangedError
+        ) as error:  # a background process is in the way, and ends with the attempt
+            raise RetryLater(0, str(error)) from None
+        if stale:
+            self._run.warn_once("binary paths", _NOT_RELOCATED.format(paths=described(stale)))
+        return bool(rewritten)

@@ -54,7 +54,7 @@ UNLOCKED_HINT: Final = "unlocked;"
 STRICT_HINT: Final = "!strict"
 """A field of the hints that a run under the strict replay rules writes."""
 
-JOURNAL_FORMAT: Final = 4
+JOURNAL_FORMAT: Final = 5
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
 

@@ -23,6 +23,7 @@ from agentnode.handler.adapters import (
     data_digest,
     doubt,
     is_strict,
+    portable,
     recorded_steps,
     state_of,
     with_input,
@@ -75,7 +76,7 @@ class AgentSteps:
         plain = pydantic_core.to_jsonable_python(
             prompt, bytes_mode="base64", fallback=lambda one: type(one).__name__
         )
-        given = agent, digest(json.dumps(plain, sort_keys=True))
+        given = agent, digest(portable(json.dumps(plain, sort_keys=True)))
         if not is_strict(ctx):
             return cls(ctx, await ctx.step(agent_run, *given))
         runs = state_of(ctx).setdefault(__name__, {})

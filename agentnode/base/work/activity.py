@@ -80,7 +80,7 @@ class Activity:
 
     limit_s = DEFAULT_STOP_TIMEOUT_MS / 1_000
     executor: Executor | None = None
-    directory = ""  # of its workspaces
+    directory = ""  # the paths of its workspaces begin with this
     locks_around: Callable[[], Collection[object]] = tuple
     outer_locks: frozenset[object] = frozenset()  # they enclose the whole attempt
     is_cancelled = False
@@ -153,6 +153,10 @@ class Activity:
         """Return whether a lock or a workspace needs the lease to wait for a job."""
         busy = self.busy(lambda one: self.delays_end(one) and one.has_jobs())
         return any(clock.now_s() < one.give_up_at_s for one in busy)
+
+    def unfinished(self) -> list[Work]:
+        """Return the steps that are running, or whose interrupted jobs are."""
+        return [one for one in [*self._works] if one.is_busy()]
 
     def has_escaped_jobs(self) -> bool:
         return any(job.has_escaped for one in self.busy(self.delays_end) for job in [*one.jobs])

@@ -63,7 +63,7 @@ class _Operation:
             return await self._method(*args, **options)
         if self._name == "execute" and args and (blocks := open_workspaces()):
             # The model may repeat a path from an output that an earlier worker has checkpointed.
-            args = moved(args[0], str(blocks[0].root.parent)), *args[1:]
+            args = moved(args[0], [one.root for one in blocks]), *args[1:]
 
         async def step(*args: Any, **options: Any) -> Any:
             return await self._perform(args, options)

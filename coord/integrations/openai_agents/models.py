@@ -10,6 +10,7 @@ from agents.usage import deserialize_usage, serialize_usage
 from openai.types.responses import Response
 
 from agentnode import Overloaded
+from agentnode.handler.adapters import only_calls_model
 from coord.common import clock
 from coord.integrations.model_calls.errors import OVERLOAD_CODES, headers_of
 from coord.integrations.model_calls.watching import Role, Watch
@@ -60,6 +61,7 @@ class JournaledModel(Model):
             return nested
 
         async def call() -> dict[str, Any]:
+            only_calls_model(run.steps.ctx)
             with Watch(run.steps.ctx, Role.ADAPTER, run.budget, self._model_name) as watch:
                 try:
                     response = await self._request(run, request, watch)

@@ -27,7 +27,7 @@ from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
 from pydantic_ai.models import Model
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
-from agentnode.handler.adapters import is_strict, note_framework
+from agentnode.handler.adapters import is_strict, note_framework, only_calls_model
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
@@ -221,6 +221,7 @@ class _Backend(JournalCallableOperationBackend[Any]):
             executed = True
             try:
                 if is_paid:
+                    only_calls_model(steps.ctx)
                     return await _request(steps.ctx, self._budget, cache_key, body)
                 with Watch(steps.ctx, Role.FAILURES, self._budget):  # a tool may run another agent
                     return await body()

@@ -64,7 +64,7 @@ class CoordWorkspace(AbstractCapability[Any]):
 
 
 def _ref_of(name: str) -> WorkspaceRef:
-    """A reference has the workspace's name, because its path differs between executions."""
+    """A reference has the workspace's name, because its path can change."""
     return WorkspaceRef(provider=_PROVIDER, id=f"workspaces/{name}")
 
 
@@ -102,7 +102,8 @@ class _Backend(LocalWorkspaceBackend):
         ref: WorkspaceRef | None = None,
     ) -> None:
         super().__init__(root, env=env)
-        self._lease_path, self._name, self._attached = str(root.parent), name, ref
+        self._roots = [root, *(one.root for one in open_workspaces())]
+        self._name, self._attached = name, ref
 
     @property
     def ref(self) -> WorkspaceRef | None:
@@ -112,7 +113,7 @@ class _Backend(LocalWorkspaceBackend):
         """Return a path or a command with this execution's directory in it."""
         if isinstance(value, list | tuple):
             return [self.current(one) for one in value]
-        return moved(value, self._lease_path) if isinstance(value, str) else value
+        return moved(value, self._roots) if isinstance(value, str) else value
 
     async def _run(self, command: Any, **options: Any) -> CommandResult:
         """Run a command under the guard of `ctx.exec`, with the library's checks and results."""
