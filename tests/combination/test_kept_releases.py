@@ -1,5 +1,6 @@
-"""A deploy that no run in flight fits, for workers that keep releases. It needs the strict rules
-and workers of its own, so it is not a part of the catalog."""
+"""A deploy that no run in flight fits, for workers that keep releases, and one that all runs
+fit, for workers that pin them. These need the strict rules and workers of their own,
+so they are not a part of the catalog."""
 
 import pytest
 
@@ -22,10 +23,11 @@ class Edited(Program):
 
 class Edit(Event):
     name = "deploy"  # the laws and features allow it what they allow a deploy
+    program = Edited
 
     async def strike(self):
         trial = self.trial
-        old, trial.program = trial.workers, Edited(trial, "second")
+        old, trial.program = trial.workers, self.program(trial, "second")
         report = await checked(self.client, trial.program.agent)
         assert report.is_safe, report.groups
         assert report.counts["behind"]
@@ -39,6 +41,10 @@ class Edit(Event):
         return has_stayed and self.trial.model.calls[-1].release == "second"
 
 
+class FittingEdit(Edit):
+    program = Program
+
+
 def cases():
     for origin in ORIGINS:
         for feature in [one for one in FEATURES if one != "versions"]:
@@ -50,15 +56,16 @@ def cases():
 
 
 @pytest.mark.parametrize("case", list(cases()))
-async def test_runs_stay_on_their_release(case, monkeypatch):
+@pytest.mark.parametrize("pins", [False, True], ids=["kept", "pinned"])
+async def test_runs_stay_on_their_release(case, pins, monkeypatch):
     keeper = Keeper(None)
 
     def start_workers(trial, program):
-        keeper.cluster, own = trial.cluster, release_of(program.agent, program.release)
+        keeper.cluster, own = trial.cluster, release_of(program.agent, program.release, pins=pins)
         options = {"slots": 250, "name": program.release, "lease_ttl_ms": minutes(10)}
         return keeper.work(program.agent, own, **options)
 
-    monkeypatch.setitem(EVENTS, "deploy", Edit)
+    monkeypatch.setitem(EVENTS, "deploy", FittingEdit if pins else Edit)
     monkeypatch.setattr(Trial, "start_workers", start_workers)
     monkeypatch.setattr("agentnode.releases.store._POLL_S", 600)  # a trial takes hours
     with keeper.patch:

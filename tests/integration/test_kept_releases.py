@@ -76,10 +76,11 @@ if PROMPT == "first":
 
 
 async def main() -> None:
-    async with agent.serve(keep_releases=True):
+    async with agent.serve(**{os.environ["OPTION"]: True}) as client:
         if PROMPT == "first":
             task = await reply.submit()
-            await asyncio.sleep(1)
+            while not (await client.tasks.get(task.task_id)).waits_for:
+                await asyncio.sleep(0.05)
             print(task.task_id)
         else:
             await reply.handle(sys.argv[1]).signal("go", 0)
@@ -223,9 +224,11 @@ async def test_several_worker_processes_each_get_the_key(client, tmp_path):
     assert json.loads(task.result).items() >= {("lazy", "first"), ("key", "hidden")}
 
 
-@pytest.mark.long
-def test_a_script_that_serves_on_the_embedded_store(tmp_path):
-    env = environment(tmp_path, COORD_DIR=str(tmp_path / "store"), COORD_ENDPOINTS="")
+@pytest.mark.parametrize("option", ["keep_releases", "pin_releases"])
+def test_a_script_that_serves_on_the_embedded_store(tmp_path, option):
+    env = environment(
+        tmp_path, OPTION=option, COORD_DIR=str(tmp_path / "store"), COORD_ENDPOINTS=""
+    )
 
     def script(name, *arguments):
         command, folder = [sys.executable, "app.py", *arguments], write_app(tmp_path, name)

@@ -2,22 +2,26 @@
 stand-in: it runs the agent that was deployed as that release, in this process."""
 
 import asyncio
+import json
 import zlib
 from unittest import mock
 
 from agentnode.releases import runner
-from agentnode.releases.archive import Archive, Manifest, python_version
+from agentnode.releases.archive import KEPT_FORMAT, PINNED_FORMAT, Archive, Manifest, python_version
 from agentnode.releases.own import OwnRelease
 from agentnode.runners.in_process import in_task
+from coord.client.diagnosis.releases import PREFIX
+from coord.core.invariants import check_state
 from coord.testing import workers
 
 KEY = "a key for tests only"
 
 
-def release_of(agent, label, *, keys=(KEY,), entry="app", **fields):
+def release_of(agent, label, *, keys=(KEY,), entry="app", pins=False, **fields):
     """Return a release whose name follows from `label`."""
     registry = agent.registry
     stated = {"python": python_version(), "packages": {}, "files": {}, "digest": label} | fields
+    stated["format"] = PINNED_FORMAT if pins else KEPT_FORMAT
     manifest = Manifest(entry, [entry], sorted(registry.queues), sorted(registry.types), **stated)
     return OwnRelease(Archive(manifest, zlib.compress(b"")), keys=keys)
 
@@ -35,7 +39,7 @@ class Keeper:
         return [one for one in self.processes if not one.has_ended]
 
     def work(self, agent, own, **options):
-        """Like `cluster.work`, with `--keep-releases`."""
+        """Like `cluster.work`, with `--keep-releases` or `--pin-releases`."""
         self.agents[own.archive.manifest.name] = agent
 
         def new_fleet(registry, config, *args, **more):
@@ -88,3 +92,44 @@ class _ReleaseProcess:
         code = self._worker._new_runner(self._worker.client)
         code._registry = self._keeper.agents[self.manifest.name].registry
         return await in_task(code.run(held, services))
+
+
+class Site:
+    def __init__(self, cluster, *, pins=False):
+        self.pins = pins
+        self.cluster, self.client, self.keeper = cluster, cluster.client, Keeper(cluster)
+        self.workers, self.deploys = None, 0
+
+    async def deploy(self, agent, *, workers=1, slots=4, **release):
+        """Replace the workers, and return the name of their release."""
+        if self.workers is not None:
+            await self.workers.stop()
+        self.deploys += 1
+        release.setdefault("pins", self.pins)
+        own = release_of(agent, release.pop("label", str(self.deploys)), **release)
+        self.workers = self.keeper.work(agent, own, workers=workers, slots=slots)
+        await self.wait(5)
+        return own.archive.manifest.name
+
+    async def wait(self, seconds=5):
+        await self.cluster.advance(seconds)
+        check_state(self.cluster._server.state_machine.state)
+
+    async def start(self, kind="reply", **options):
+        task = await self.client.tasks.submit("default", b"", type=kind, **options)
+        await self.wait(1)
+        return task.task_id
+
+    async def go(self, *task_ids, seconds=5):
+        """Wake tasks, and return the result of the last one, or why it is parked."""
+        for task_id in task_ids:
+            await self.client.tasks.signal(task_id, "go")
+        await self.wait(seconds)
+        return await self.outcome(task_ids[-1])
+
+    async def outcome(self, task_id):
+        task = await self.client.tasks.get(task_id)
+        return task.parked or (json.loads(task.result) if task.result else task.state.name)
+
+    async def stored(self):
+        return {one.name.removeprefix(PREFIX) for one in await self.client.blobs.list(PREFIX)}

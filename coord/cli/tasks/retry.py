@@ -15,7 +15,7 @@ from coord.cli.tasks.views import state_name
 from coord.client import CoordError, RunChange, TaskState
 from coord.client.diagnosis.failures import failed_parent_notice
 from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
-from coord.client.diagnosis.releases import pinned_retry_notice
+from coord.client.diagnosis.releases import pinned_notice
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
@@ -88,7 +88,7 @@ async def _preview(cli: Remote, task_id: str, entry: int) -> RunChange:
 
 async def _send(cli: Remote, task_id: str, change: RunChange | None) -> TaskState:
     async with cli.client() as client:
-        if pinned := await pinned_retry_notice(client, task_id):
+        if pinned := await pinned_notice(client.tasks.explain(task_id)):
             note(pinned)
         try:
             return await client.tasks.retry(task_id, from_entry=change)

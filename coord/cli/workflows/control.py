@@ -20,6 +20,7 @@ from coord.cli.workflows.options import NodeName, Reason, WorkflowId
 from coord.cli.workflows.upgrade import upgrade
 from coord.cli.workflows.views import decision_text
 from coord.client import CoordError, NodeState, WorkflowState
+from coord.client.diagnosis.releases import pinned_notice
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -150,6 +151,8 @@ async def retry(cli: Remote, workflow_id: WorkflowId, node: NodeName, reason: Re
 
     PART/NODE names a node in the child workflow of node PART."""
     async with cli.client() as client:
+        if pinned := await pinned_notice(client.workflows.explain(workflow_id)):
+            note(pinned)
         state = await client.workflows.retry(workflow_id, node, reason)
     _report_node(cli, workflow_id, node, state, "being retried")
 

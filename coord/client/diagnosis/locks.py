@@ -82,7 +82,8 @@ async def bulk_retry_notice(client: Client, where: TaskFilter) -> str:
         found = [one for one in (await for_each(ids[::-1], check))[0] if one]
     except CoordError:
         return ""
-    pinned = pinned_notice(page.tasks)
+    first = next((one.task_id for one in page.tasks if one.release and one.task_id in ids), "")
+    pinned = first and await pinned_notice(client.tasks.explain(first))
     if not found:
         return pinned
     more = f" and {len(found) - _SHOWN_IDS} more" if len(found) > _SHOWN_IDS else ""

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+import re
+from collections.abc import Awaitable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from coord.client import CoordError, Task, TaskExplanation
-from coord.client.deployment_types import PINS_LABEL
+from coord.client import CoordError, TaskExplanation, WorkflowExplanation
+from coord.common.escapes import escape_line
 
 if TYPE_CHECKING:
     from coord.client.client import Client
 
 PREFIX: Final = "coord/releases/"
+_MOVE: Final = re.compile(r"`coord deployment move \w+ NEW [^`]*`")
 _MAX_HEAD_BYTES: Final = 4 << 20
 
 
@@ -24,40 +26,29 @@ def prefixes(client: Client) -> list[str]:
     return [f"{namespace}/{PREFIX}", PREFIX] if namespace else [PREFIX]
 
 
-def pinned_notice(tasks: Iterable[Task], scope: str = "") -> str:
-    """Return the note for a retry of these tasks, or "". `scope` has the options of their move."""
-    names = sorted({one.release for one in tasks if PINS_LABEL in one.spec.requires})
-    moves = " and ".join(f"`coord deployment move {one} NEW{scope}`" for one in names)
-    return moves and f"A pinned run is retried on its release. A fix in the code needs {moves}."
-
-
-async def pinned_retry_notice(client: Client, task_id: str) -> str:
-    """Return that note for one task, unless it has been moved."""
+async def pinned_notice(explaining: Awaitable[TaskExplanation | WorkflowExplanation]) -> str:
+    """Return the note for the retry of a run whose explanation advises a move, or ""."""
     with suppress(CoordError):
-        if "PINNED" in (await client.tasks.explain(task_id)).reasons:
-            task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-            return pinned_notice([task], f" --task {task_id}")
+        if moves := _MOVE.findall((await explaining).summary):
+            return f"A pinned run is retried on its release. A fix in the code needs {moves[-1]}."
     return ""
 
 
 async def with_libraries(client: Client, task_id: str, why: TaskExplanation) -> TaskExplanation:
     """Add how today's libraries differ from those of a pinned run, if the caller may read that."""
+    if "PINNED" not in why.reasons:
+        return why
     changes = set[str]()
     with suppress(CoordError, ValueError, LookupError, TypeError):
-        if "PINNED" in why.reasons:
-            task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-            old = await _manifest(client, task.release)
-            for one in await client.deployments.releases():
-                if one.workers and set((new := await _manifest(client, one.name))["types"]) & set(
-                    old["types"]
-                ):
-                    was, now = ({"Python": at["python"], **at["packages"]} for at in (old, new))
-                    changes |= {
-                        f"{at} {was[at]} is now {now[at]}"
-                        for at in was
-                        if now.get(at, was[at]) != was[at]
-                    }
-    said = f" Since its release, libraries have changed: {', '.join(sorted(changes))}."
+        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
+        old = await _manifest(client, task.release)
+        for name in [one.name for one in await client.deployments.releases() if one.workers]:
+            new = await _manifest(client, name)
+            was, now = ({"Python": one["python"], **one["packages"]} for one in (old, new))
+            if set(new["types"]) & set(old["types"]):
+                changed = [one for one in was.keys() & now.keys() if was[one] != now[one]]
+                changes.update(f"{one} {was[one]} is now {now[one]}" for one in changed)
+    said = f" Since its release, libraries have changed: {escape_line(', '.join(sorted(changes)))}."
     return replace(why, summary=why.summary + said) if changes else why
 
 

@@ -138,6 +138,10 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += "; it is waiting for the leader to read values on disk"
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
+    pin = state.task_tables.releases.workflows.get(workflow.serial)
+    if pin and pin.types and not pin.target and has_failed(flow_tables(state), workflow):
+        move = f"coord deployment move {pin.release} NEW --workflow ID"
+        text += f"; it is pinned to its release, so a fix in the code needs `{move}`"
     advice = _advice(state, workflow)
     return f"{text}. {advice}." if advice else f"{text}."
 

@@ -1,12 +1,13 @@
-"""The support desk gets one deploy after another with `--keep-releases`, while customers wait."""
+"""The support desk gets one deploy after another while customers wait."""
 
 import asyncio
+import json
 import os
 import re
 import shutil
 import signal
 import socket
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -99,6 +100,18 @@ async def client(monkeypatch, links):
             await serving
 
 
+def environment(client):
+    return {
+        **os.environ,
+        "PYTHONPATH": str(ROOT),
+        "COORD_ENDPOINTS": ",".join(client.endpoints),
+        "COORD_RELEASE_KEY": "a key for tests only",
+        "OPENAI_API_KEY": "unused",
+        "OPENAI_BASE_URL": f"{os.environ['SUPPORT_URL']}/v1",
+        "SUPPORT_MODEL": "scripted",
+    }
+
+
 @pytest.mark.long
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize(
@@ -114,15 +127,7 @@ async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
     deploy has a fix inside the step that pays."""
     site = Customers(client, None, 0, links)
     orders = iter([30, 40, 210, *range(220, 100_000, 10)])
-    env = {
-        **os.environ,
-        "PYTHONPATH": str(ROOT),
-        "COORD_ENDPOINTS": ",".join(client.endpoints),
-        "COORD_RELEASE_KEY": "a key for tests only",
-        "OPENAI_API_KEY": "unused",
-        "OPENAI_BASE_URL": f"{os.environ['SUPPORT_URL']}/v1",
-        "SUPPORT_MODEL": "scripted",
-    }
+    env = environment(client)
     started, customers = [], []
 
     async def start(stack, source):
@@ -184,3 +189,129 @@ async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
     fitting = [one for one in latest if one.approved and shop.price_of(one.order) > 100]
     assert fitting
     assert all(f"fix{len(deploys)}-" in keys[one.order] for one in fitting)
+
+
+# Added to the desk. Each value is produced before the approval, and interpreted after it.
+AUDIT = """
+import json, subprocess
+from pathlib import Path
+
+import banklib
+
+HERE = Path(__file__).parent
+TONE = (HERE / "config/agents.yaml").read_text().removeprefix("tone: ")
+
+
+def audit(order: int, text: str) -> None:
+    with open(os.environ["AUDIT"], "a") as file:
+        file.write(json.dumps([order, "release {number}: " + text]) + "\\n")
+
+
+def assess(order: int) -> dict:
+    audit(order, "assessed")
+    return dict(amount{key}=50 * 10**{unit}, verdict="block{verdict}")
+
+
+def settle(order: int, found: dict) -> None:
+    audit(order, "paid %d cents" % banklib.cents(found["amount{key}"] / 10**{unit}))
+    audit(order, "blocked" if found["verdict"] == "block{verdict}" else "published")
+    audit(order, subprocess.check_output([HERE / "bin/receipt.sh"], text=True))
+"""
+CALLS = {
+    "    case.refund = order\n": "await ctx.step(audit, order, 'investigated')",
+    "    if shop.price_of(offer.order) >": "found = await ctx.step(assess, offer.order)",
+    "    dollars = shop": "await ctx.step(settle, offer.order, found)",
+    "    if letter:\n": "await ctx.step(audit, case.refund, TONE)",
+}
+KINDS = ("unit", "verdict", "key", "prompt", "script", "library")
+
+
+def write_project(folder, number, edits):
+    """`edits` counts how often each kind of edit has been made."""
+    source = Path(desk.__file__).read_text("utf-8")
+    for line, call in CALLS.items():
+        assert source.count(line) == 1
+        source = source.replace(line, f"    {call}\n{line}")
+    info = f"site-packages/banklib-0.{edits['library']}.dist-info"
+    files = {
+        "desk.py": source + AUDIT.format(number=number, **edits),
+        "config/agents.yaml": f"tone: Follow rule {edits['prompt']}.",
+        "bin/receipt.sh": f"#!/bin/sh\nprintf 'receipt {edits['script']}'",
+        "site-packages/banklib.py": "def cents(dollars): return round(dollars * 100)",
+        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: banklib\nVersion: 0.{edits['library']}",
+        f"{info}/top_level.txt": "banklib",
+    }
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, "utf-8")
+    (folder / "bin/receipt.sh").chmod(0o755)
+
+
+@pytest.mark.timeout(3_600)
+@pytest.mark.parametrize(
+    ("deploys", "waiting"),
+    [
+        pytest.param([KINDS[3:], KINDS[:3]], 4, id="2 deploys"),
+        pytest.param(
+            [[KINDS[n % 6]] for n in range(20)], 200, id="20 deploys", marks=pytest.mark.long
+        ),
+    ],
+)
+async def test_a_pinned_conversation_has_the_ledger_of_one_release(
+    client, links, tmp_path, deploys, waiting
+):
+    """Each release first serves one conversation without any interruption. The others wait for
+    their approvals until the last deploy. In every second deploy, they begin while two releases
+    have workers."""
+    site, audit = Customers(client, None, 0, links), tmp_path / "audit.jsonl"
+    customers = (one for one in map(Customer, range(10, 100_000, 10)) if one.deserves_refund)
+    edits, workers, controls, asked = dict.fromkeys(KINDS, 0), [], [], []
+
+    async def start(stack, number):
+        write_project(folder := tmp_path / str(number), number, edits)
+        env = environment(client) | {
+            "AUDIT": str(audit),
+            "PYTHONPATH": f"{ROOT}:{folder}/site-packages",
+        }
+        command = agent(folder, "run", "desk.py", "--pin-releases", "--slots", "20", env=env)
+        workers.append(await stack.enter_async_context(command))
+        await eventually(lambda: "worker started" in workers[-1].log, timeout_s=PATIENCE_S)
+
+    async def stop(number):
+        workers[number].signal(signal.SIGTERM)
+        assert await workers[number].wait(PATIENCE_S) == 0
+        assert "task parked" not in workers[number].log
+        shutil.rmtree(tmp_path / str(number))
+
+    async def arrive(count):
+        new = [next(customers) for _ in range(count)]
+        await asyncio.gather(*map(site.ask_about_order, new))
+        return new
+
+    async with AsyncExitStack() as stack:
+        await start(stack, 0)
+        for number, kinds in enumerate([*deploys, ()]):
+            controls += await arrive(1)
+            await site.finish(controls[-1])
+            if kinds:
+                edits.update({one: edits[one] + 1 for one in kinds})
+                if is_rolling := number % 2 == 0:
+                    await start(stack, number + 1)
+                asked += await arrive(waiting // len(deploys))
+                await stop(number)
+                if not is_rolling:
+                    await start(stack, number + 1)
+        async with asyncio.timeout(3 * PATIENCE_S):
+            await asyncio.gather(*map(site.finish, asked))
+        await stop(len(deploys))
+
+    entries = defaultdict(list)
+    for order, text in map(json.loads, audit.read_text("utf-8").splitlines()):
+        entries[order].append(text)
+    uninterrupted = [entries[one.order] for one in controls]
+    for number, own in enumerate(uninterrupted):
+        assert own[2:4] == [f"release {number}: paid 5000 cents", f"release {number}: blocked"]
+    assert len(asked) == waiting
+    assert [entries[one.order] for one in asked if entries[one.order] not in uninterrupted] == []
+    assert sorted(await shop.payments(client)) == sorted(entries)
+    assert not await client.tasks.list("support", [TaskState.DEAD])

@@ -1,7 +1,6 @@
 """Which code continues a run after a deploy with `--keep-releases`."""
 
 import asyncio
-import json
 
 import pytest
 
@@ -10,10 +9,9 @@ from agentnode.releases.turns import MAX_PROCESSES
 from coord.client import InvalidArgumentError, TaskSpec
 from coord.client.deployment_types import RELEASE_LABEL, STAYS_REASON
 from coord.client.diagnosis.releases import PREFIX
-from coord.core.invariants import check_state
 from tests.support.offline import checked, verdicts
 from tests.support.pages import Shell
-from tests.support.releases import KEY, Keeper, release_of
+from tests.support.releases import KEY, Site, release_of
 
 ledger: list[str] = []
 settings: dict[str, str] = {}
@@ -41,45 +39,6 @@ def shop(prompt, *, name="reply", then=None, **options):
 
 async def sent(prompt: str) -> str:
     return note(f"sent {prompt}")
-
-
-class Site:
-    def __init__(self, cluster):
-        self.cluster, self.client, self.keeper = cluster, cluster.client, Keeper(cluster)
-        self.workers, self.deploys = None, 0
-
-    async def deploy(self, agent, *, workers=1, slots=4, **release):
-        """Replace the workers, and return the name of their release."""
-        if self.workers is not None:
-            await self.workers.stop()
-        self.deploys += 1
-        own = release_of(agent, release.pop("label", str(self.deploys)), **release)
-        self.workers = self.keeper.work(agent, own, workers=workers, slots=slots)
-        await self.wait(5)
-        return own.archive.manifest.name
-
-    async def wait(self, seconds=5):
-        await self.cluster.advance(seconds)
-        check_state(self.cluster._server.state_machine.state)
-
-    async def start(self, kind="reply", **options):
-        task = await self.client.tasks.submit("default", b"", type=kind, **options)
-        await self.wait(1)
-        return task.task_id
-
-    async def go(self, *task_ids, seconds=5):
-        """Wake tasks, and return the result of the last one, or why it is parked."""
-        for task_id in task_ids:
-            await self.client.tasks.signal(task_id, "go")
-        await self.wait(seconds)
-        return await self.outcome(task_ids[-1])
-
-    async def outcome(self, task_id):
-        task = await self.client.tasks.get(task_id)
-        return task.parked or (json.loads(task.result) if task.result else task.state.name)
-
-    async def stored(self):
-        return {one.name.removeprefix(PREFIX) for one in await self.client.blobs.list(PREFIX)}
 
 
 @pytest.fixture

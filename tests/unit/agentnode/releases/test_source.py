@@ -1,7 +1,9 @@
 """What goes into a release."""
 
 import os
+import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -51,13 +53,14 @@ LEFT_OUT = [
 def release_in(monkeypatch):
     """Return a function that writes an application into a folder, and returns its release."""
 
-    def release(folder, files=KEPT):
+    def release(folder, files=KEPT, *, pins=False, prepare=lambda: None):
         for name, text in (dict.fromkeys(LEFT_OUT, "private") | files).items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text)
         (folder / "prompts/link.txt").symlink_to(folder / ".env")
         with monkeypatch.context() as patch:
             patch.chdir(folder)
+            prepare()
             patch.setattr(sys, "path", list(sys.path))
             patch.setattr(
                 "importlib.metadata.packages_distributions", lambda: {"pytest": ["pytest"]}
@@ -66,7 +69,7 @@ def release_in(monkeypatch):
             loaded = {"kept_app": sys.modules.pop("kept_app"), "pytest": pytest}
             with monkeypatch.context() as inner:
                 inner.setattr("agentnode.releases.source.sys", _System(loaded))
-                return own_release(registry, ["default"], "kept_app.py")
+                return own_release(registry, ["default"], "kept_app.py", pins=pins)
 
     return release
 
@@ -141,3 +144,81 @@ def test_what_cannot_be_kept_is_refused_with_the_remedy(release_in, tmp_path, mo
 )
 def test_compatible_versions(recorded, installed, expected):
     assert archive._is_compatible(recorded, installed) is expected
+
+
+PROJECT = {
+    "config/agents.yaml": "",
+    "bin/pay.sh": "",
+    "prompts/secret_santa.md": "",
+    "env/a.py": "",
+}
+PRIVATE = {
+    ".env.local": "",
+    "config/secrets.yaml": "",
+    "deploy/id_ed25519": "-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA",
+    "account.json": '{"key": "-----BEGIN PRIVATE KEY-----\\nAAAA"}',
+    "books": "SQLite format 3\0",
+    "rates/today.csv": "",
+    "config/local.yaml": "",
+    "out/deep/report.txt": "",
+}
+IGNORES = {
+    ".coordignore": "\ufeff# live\r\nrates/\r\n",
+    ".gitignore": "/out\n*.yaml\nkept_helper.py",
+    "config/.gitignore": "!*.yaml\nlocal.*",
+}
+
+
+@pytest.mark.parametrize("has_git", [True, False])
+def test_a_pinned_release_has_the_project_without_secrets_and_data(release_in, tmp_path, has_git):
+    def prepare():
+        Path("bin/pay.sh").chmod(0o755)
+        Path("logo.png").write_bytes(b"\x89PNG\r\n\x1a\n\0\0\0")
+        Path("wide.txt").write_text("Be brief.", "utf-16")
+        if has_git:
+            subprocess.run("git init -q && git add .", shell=True, check=True)
+        Path("untracked.txt").touch()
+
+    own = release_in(
+        tmp_path / "app", KEPT | PROJECT | PRIVATE | IGNORES, pins=True, prepare=prepare
+    )
+    files = own.archive.manifest.files.keys()
+    assert files >= {*KEPT, *PROJECT, "unused.py", "wide.txt"}
+    private = {".env", "prod.env", "credentials.json", "shop.db", "prompts/link.txt", *PRIVATE}
+    assert not files & {*private, "prompts/api_key.txt", "prompts/secrets/openai.txt"}
+    assert ("logo.png" in files, "untracked.txt" in files) == (has_git, not has_git)
+    assert "left out  rates (.coordignore)" in own.listing()
+
+    stored = own.archive.signed("key")
+    assert own.archive.packed[:32] not in stored
+    archive.verified(stored, own.archive.manifest.name, ["new", "key"]).unpack(
+        out := tmp_path / "out"
+    )
+    assert [one for one in files if os.access(out / one, os.X_OK)] == ["bin/pay.sh"]
+    assert (out / "kept_app.py").read_text() == APP
+
+
+@pytest.mark.parametrize(
+    ("lines", "kept"),
+    [
+        ("*.md\nbin", {"config/agents.yaml", "prompts/secret_santa.md", "env/a.py"}),
+        ("*\n!bin/pay.sh\n!env", {"bin/pay.sh", "env/a.py"}),
+    ],
+)
+def test_a_dockerignore_has_dockers_rules(release_in, tmp_path, lines, kept):
+    own = release_in(tmp_path, KEPT | PROJECT | {".dockerignore": lines}, pins=True)
+    assert own.archive.manifest.files.keys() & PROJECT.keys() == kept
+
+
+@pytest.mark.parametrize("pins", [True, False])
+def test_libraries_in_the_applications_folder_stay_out(release_in, tmp_path, pins):
+    installed = {"lib-1.dist-info/RECORD": "kept_rules.py,,"}
+    files = release_in(tmp_path, KEPT | installed, pins=pins).archive.manifest.files
+    assert KEPT.keys() - files.keys() == {"kept_rules.py"}
+
+
+@pytest.mark.parametrize("pins", [True, False])
+def test_a_byte_order_mark_is_no_part_of_a_key(release_in, tmp_path, pins):
+    own = release_in(tmp_path, pins=pins).archive
+    for signing, reading in ("\ufeffkey", "key"), ("key", "\ufeffkey"):
+        assert archive.verified(own.signed(signing), own.manifest.name, [reading]) == own

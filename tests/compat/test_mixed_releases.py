@@ -1,0 +1,132 @@
+"""Releases of an application with a `src` folder, on workers of this version and of 0.6.0."""
+
+import asyncio
+import json
+import os
+import shutil
+from contextlib import asynccontextmanager
+
+import pytest
+
+from coord.client import Client, TaskState
+from tests.support.agent_processes import agent
+from tests.support.old_build import NEW, RELEASES, extract, why_missing
+from tests.support.rpc import local_node
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+
+KEY = "a key for tests only"
+APP = """
+import subprocess
+from pathlib import Path
+
+from agentnode import Agent, Context
+
+agent, TOP = Agent(strict=True), Path(__file__).resolve().parents[1]
+
+
+def look(names: list[str]) -> list[str]:
+    def write():
+        try:
+            (TOP / "prompts/reply.txt").write_text("changed")
+        except PermissionError:
+            return "refused"
+
+    ways = {
+        "code": lambda: "NAME",
+        "prompt": (TOP / "prompts/reply.txt").read_text,
+        "script": lambda: subprocess.check_output([TOP / "bin/pay.sh"], text=True),
+        "folders": lambda: " ".join(one.name for one in TOP.glob("only-*")),
+        "excluded": (TOP / "bin/rates.txt").read_text,
+        "relative": Path("prompts/reply.txt").read_text,
+        "write": write,
+    }
+    return [ways[one]() for one in names]
+
+
+@agent.task()
+async def reply(ctx: Context) -> list[str]:
+    await ctx.step(str, "PROMPT")
+    return await ctx.step(look, await ctx.wait("go"))
+"""
+FILES = {
+    "src/app.py": APP,
+    "prompts/reply.txt": "NAME",
+    "bin/pay.sh": "#!/bin/sh\nprintf NAME",
+    "bin/rates.txt": "NAME",
+    "only-NAME/notes.txt": "",
+    ".coordignore": "rates.txt",
+}
+
+
+class Site:
+    def __init__(self, client, base):
+        self.client, self.base = client, base
+
+    @asynccontextmanager
+    async def deployed(self, build, name, *options, key=KEY, prompt=""):
+        folder = self.base / name
+        for path, text in FILES.items():
+            (file := folder / path.replace("NAME", name)).parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text.replace("NAME", name).replace("PROMPT", prompt))
+            file.chmod(0o755)
+        own = {"COORD_ENDPOINTS": ",".join(self.client.endpoints), "COORD_RELEASE_KEY": key}
+        env = {**os.environ, **build.variables, **own, "COORD_NAMESPACE": "red"}
+        async with agent(folder, "run", "src/app.py", *options, env=env) as worker:
+            await eventually(lambda: "worker started" in worker.log, timeout_s=120)
+            yield worker
+        shutil.rmtree(folder)
+
+    async def start(self):
+        task_id = (await self.client.tasks.submit("default", b"", type="reply")).task_id
+        while not (await self.client.tasks.get(task_id)).waits_for:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        return task_id
+
+    async def wake(self, task_id, *names):
+        await self.client.tasks.signal(task_id, "go", json.dumps(names).encode())
+
+    async def result(self, task_id):
+        return json.loads(await self.client.tasks.result(task_id, timeout_ms=120_000))
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with local_node() as node, Client(node.address, namespace="red") as client:
+        yield Site(client, tmp_path)
+
+
+@pytest.fixture(scope="module")
+def older(tmp_path_factory):
+    if why := why_missing(RELEASES["0.6.0"]):
+        pytest.skip(why)
+    return extract(RELEASES["0.6.0"], tmp_path_factory.mktemp("older"))
+
+
+async def test_a_pinned_run_passes_older_workers_by_and_keeps_its_files(site, older):
+    async with site.deployed(NEW, "a", "--pin-releases"):
+        task_id = await site.start()
+    own = {"code": "a", "prompt": "a", "script": "a", "folders": "only-a", "write": "refused"}
+    await site.wake(task_id, *own, "excluded", "relative")
+    for options in [], ["--keep-releases"]:
+        async with site.deployed(older, "b", *options):
+            await site.start()  # it is later in the queue
+            assert (await site.client.tasks.get(task_id)).state is TaskState.READY
+    async with site.deployed(NEW, "c", "--pin-releases") as worker:
+        assert await site.result(task_id) == [*own.values(), "c", "c"]
+        assert worker.log.count("differs from its own copy") == 1
+
+
+async def test_each_version_starts_the_kept_releases_of_the_other(site, older):
+    marked = f"\ufeff{KEY}"
+    async with site.deployed(NEW, "a", "--keep-releases", key=marked, prompt="a"):
+        first, second = await site.start(), await site.start()
+    async with site.deployed(older, "b", "--keep-releases", key=marked, prompt="b"):
+        await site.wake(first, "code")
+        assert await site.result(first) == ["a"]
+        third = await site.start()
+    async with site.deployed(NEW, "c", "--keep-releases", prompt="c"):
+        await site.wake(second, "code", "prompt")
+        await site.wake(third, "code")
+        assert [await site.result(second), await site.result(third)] == [["a", "a"], ["b"]]
