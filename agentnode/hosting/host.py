@@ -117,7 +117,8 @@ class Host:
         if releases:
             from agentnode.releases.own import own_release
 
-            release = own_release(registry, config.queues, pins=releases == "pin").with_keys()
+            read = partial(own_release, registry, config.queues, pins=releases == "pin")
+            release = (await asyncio.to_thread(read)).with_keys()
         import_worker = partial(import_module, "agentnode.hosting.worker")
         async with chosen_cluster(connected, import_worker) as cluster:
             # Imported late, so that the embedded node starts in the meantime.

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from agentnode.base.identity import release_keys
 from agentnode.base.logs import get_logger
@@ -21,13 +21,15 @@ from agentnode.releases.archive import (
     pack,
     python_version,
 )
-from agentnode.releases.project import IGNORE_FILE, Project
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.runners.in_process import RegistryRunner
 from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError
 from coord.common.escapes import escape_line
 from coord.security.credentials import RELEASE_KEY_VARIABLE
+
+if TYPE_CHECKING:
+    from agentnode.releases.project import Project
 
 _MIN_KEY_CHARS: Final = 16
 
@@ -84,6 +86,8 @@ def own_release(
     registry: Registry, queues: Sequence[str], reference: str = "", *, pins: bool = False
 ) -> OwnRelease:
     """Read the application's source, for a worker of these queues. Raises LoadError."""
+    from agentnode.releases.project import IGNORE_FILE, Project  # slow to import
+
     if not registry._strict:
         raise LoadError(
             "keeping releases needs Agent(strict=True), because the default rules can miss that a"
