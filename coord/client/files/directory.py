@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
@@ -147,18 +147,20 @@ class Directory:
         tree: Tree,
         mark: bytes = b"",
         rewrite: Callable[[set[str]], set[str]] | None = None,
+        keep: Collection[str] = (),
     ) -> set[str]:
         """Make the disk equal to a tree. After an error, it may be anywhere in between. Return the
         paths that it has written and that contain `mark`.
 
-        `rewrite` gets those paths in a thread, and returns the ones that it has changed."""
+        `rewrite` gets those paths in a thread, and returns the ones that it has changed. The paths
+        in `keep` stay as they are, present or absent, with the directories that they need."""
         self._check_limits(tree)
         async with self._lock:
             self._batches, self._matched = {}, None  # What is ignored depends on the tree.
             ensure_root(self._root)
             with Disk(self._root, unlock=True) as disk:
                 restore = Restore(disk, self._index, tree, mark)
-                await jobs.run(restore.prepare(self._ignore, self.tree))
+                await jobs.run(restore.prepare(self._ignore, self.tree, keep))
                 async with aclosing(read_frames(blobs, sorted(restore.frames))) as batches:
                     async for batch in batches:
                         disk.close()  # Directories may have been moved during the wait.

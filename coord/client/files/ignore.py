@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Sequence
+from functools import cached_property
 from typing import Any, Final
 
 import pathspec
@@ -22,27 +23,28 @@ class Ignore:
 
     def __init__(self, patterns: Sequence[str]) -> None:
         self._lines = [_trimmed(line) for text in patterns for line in text.split("\n")]
-        names, paths = [], []
+
+    @cached_property
+    def _expressions(self) -> list[regex.Pattern[str]]:
+        """One for names and one for paths. Compiling is slow, so it is left to a scan's thread."""
+        names: list[str] = []
+        paths: list[str] = []
         for number, line in reversed([*enumerate(self._lines)]):
             with contextlib.suppress(ValueError, regex.error):  # Git skips invalid lines too.
-                if not line.startswith("#"):
+                if line and not line.startswith("#"):
                     expression = f"{_translate(line.removeprefix('!'))}(?P<_{number}>)"
-                    if "/" in line.rstrip("/"):
-                        paths.append(expression)
-                    else:
-                        names.append(expression)
-        self._names, self._paths = (
-            regex.compile("|".join(each) or "(?!)", regex.DOTALL) for each in (names, paths)
-        )
+                    (paths if "/" in line.rstrip("/") else names).append(expression)
+        return [regex.compile("|".join(each) or "(?!)", regex.DOTALL) for each in (names, paths)]
 
     def matches(self, path: str, is_directory: bool, is_parent_ignored: bool = False) -> bool:
         """Return whether a path that is relative to the root is ignored."""
         name, end = path.rpartition("/")[2], "/\0d" if is_directory else "/\0f"
         if git.is_inside(path):
             return False
+        names, paths = self._expressions
         try:
-            by_name = self._names.match(name + end, timeout=_TIMEOUT_S)
-            by_path = self._paths.match(path + end, timeout=_TIMEOUT_S)
+            by_name = names.match(name + end, timeout=_TIMEOUT_S)
+            by_path = paths.match(path + end, timeout=_TIMEOUT_S)
         except TimeoutError:
             raise FilesError(
                 f"matching {path!r} against `ignore` timed out: use fewer '*' in one pattern"

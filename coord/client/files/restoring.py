@@ -8,7 +8,7 @@ import os
 import stat
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +20,7 @@ from coord.client.files.ignore import Ignore
 from coord.client.files.jobs import Job
 from coord.client.files.packs import extract
 from coord.client.files.scanning import CTIME, MODE, SIZE, Index, Signature, Walk, signature_of
-from coord.client.files.tree import MODE_BITS, PIECE_BYTES, Entry, Frame, Tree
+from coord.client.files.tree import MODE_BITS, PIECE_BYTES, Entry, Frame, Tree, parents_of
 
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 _BAD_NAME: Final = (errno.EEXIST, errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL)
@@ -53,14 +53,26 @@ class Restore:
         self._pieces_written: Counter[str] = Counter()
         self._written: dict[str, Signature] = {}
 
-    def prepare(self, ignore: Ignore, previous: Tree) -> Job[None]:
+    def prepare(self, ignore: Ignore, previous: Tree, spared: Collection[str]) -> Job[None]:
         """Remove what differs, and create everything that needs no stored data."""
         entries, disk = self._entries, self._disk
         folders = {path for path, entry in entries.items() if entry.kind == "directory"}
-        walk = Walk(disk, ignore, entries.keys() | previous.entries.keys(), only=folders)
+        above = {one for path in spared for one in parents_of(path)} - folders
+        tracked = entries.keys() | previous.entries.keys()
+        walk = Walk(disk, ignore, tracked, only=folders.union(above, spared))
         yield from walk.run({})
         yield from walk.add_git_files()
         found = walk.found()
+        if spared:
+            present = {path for path, signature in found.items() if stat.S_ISDIR(signature[MODE])}
+            spared = (above & present).union(spared)
+            leaves = spared - present  # Nothing can be restored below these.
+            found = {path: signature for path, signature in found.items() if path not in spared}
+            entries = self._entries = {
+                path: entry
+                for path, entry in entries.items()
+                if path not in spared and leaves.isdisjoint(parents_of(path))
+            }
         similar = {p: s for p, s in found.items() if _may_match(entries.get(p), s)}
         yield from self._index.refresh(disk, similar, strict=False)
         kept = set()

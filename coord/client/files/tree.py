@@ -132,6 +132,11 @@ def file_entry(mode: int, mtime_ns: int, pieces: tuple[Piece, ...]) -> Entry:
     return Entry("file", mode, sum(piece.size for piece in pieces), mtime_ns, digest, "", pieces)
 
 
+def parents_of(path: str) -> list[str]:
+    """Return the directories above a relative path."""
+    return [path[:at] for at, character in enumerate(path) if character == "/"]
+
+
 def is_same(a: Entry | None, b: Entry | None) -> bool:
     """Return whether two entries are equal apart from their times and where they are stored."""
     if a is None or b is None or a is b:
