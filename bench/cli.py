@@ -59,6 +59,7 @@ QUICK_TIMING = Timing(
     blob_bytes=32 << 20,
     workspace_files=200,
     workspace_steps=10,
+    workspace_package="",
     task_rate=300.0,
 )
 FULL_TIMING = Timing(

@@ -15,6 +15,7 @@ import statistics
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import threading
 import time
 from pathlib import Path
@@ -29,6 +30,7 @@ from coord.client import Client
 FILE_BYTES = 10_000  # on average
 IDLE_STEPS = 30
 RESTORES = 5
+INSTALLS = 3
 _MB = 1_000_000
 
 Rows = dict[str, dict[str, float]]
@@ -60,6 +62,18 @@ def _tar_s(*arguments: object) -> float:
     began_s = time.perf_counter()
     subprocess.run(["tar", "--zstd", *map(str, arguments)], check=True)
     return time.perf_counter() - began_s
+
+
+def _npm(folder: Path, *arguments: str) -> bytes:
+    quiet = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts"]
+    return subprocess.check_output(["npm", *arguments, *quiet], cwd=folder)
+
+
+def npm_ci(root: Path, cache: str) -> tuple[float, float]:
+    """Return when the installation began and ended."""
+    began_s = time.perf_counter()
+    _npm(root, "ci", "--cache", cache)
+    return began_s, time.perf_counter()
 
 
 def copy(source: str, root: Path) -> None:
@@ -113,6 +127,14 @@ async def restore(ctx: Context, name: str) -> float:
         return await ctx.step(read_clock, 0) - began_s
 
 
+async def install(ctx: Context, name: str, source: str, cache: str) -> tuple[float, float]:
+    """Return the time that it takes to store the dependencies, and to install them."""
+    async with ctx.workspace(name, ignore=[]) as root:
+        await ctx.step(copy, source, root)
+        began_s, ended_s = await ctx.step(asyncio.to_thread, npm_ci, root, cache)
+        return time.perf_counter() - ended_s, ended_s - began_s
+
+
 async def large(ctx: Context, name: str, megabytes: int) -> None:
     async with ctx.workspace(name) as root:
         await ctx.step(asyncio.to_thread, write_large, root, megabytes)
@@ -123,7 +145,7 @@ class _Runs:
 
     def __init__(self, client: Client, queue: str) -> None:
         self.agent = Agent(queue=queue)
-        handlers: list[Any] = [fill, edits, idle, restore, large]
+        handlers: list[Any] = [fill, edits, idle, restore, install, large]
         self._tasks = {handler: self.agent.task()(handler) for handler in handlers}
         self._client = client
         self._seen: set[str] = set()
@@ -177,6 +199,21 @@ async def _sources(runs: _Runs, name: str, directory: Path, files: int, steps: i
     }
 
 
+async def _dependencies(runs: _Runs, name: str, directory: Path, package: str) -> Rows:
+    """Compare with `npm ci` on a new worker, whose cache is empty."""
+    (source := directory / "source").mkdir()
+    manifest = _npm(source, "view", package, "dependencies", "devDependencies", "--json")
+    (source / "package.json").write_bytes(manifest)
+    await asyncio.to_thread(_npm, source, "install", "--package-lock-only")
+    stores_s, restores_s = [], []
+    for number in range(INSTALLS):
+        with tempfile.TemporaryDirectory(dir=directory) as cache:
+            store_s, npm_s = await runs.run(install, f"{name}-{number}", str(source), cache)
+        stores_s.append((store_s, npm_s))
+        restores_s.append((await runs.run(restore, f"{name}-{number}"), npm_s))
+    return {"store": _compared(stores_s), "restore": _compared(restores_s)}
+
+
 def _compared(pairs_s: list[tuple[float, float]]) -> dict[str, float]:
     """Return medians over pairs of times that were taken in turns, and so under similar load."""
     return {
@@ -196,11 +233,14 @@ async def _memory(runs: _Runs, name: str, megabytes: int) -> Rows:
 
 
 async def measure(client: Client, name: str, part: dict[str, Any]) -> Rows:
-    """Measure a file of `megabytes`, or `steps` edits of a tree of `files` in `directory`."""
+    """Measure a file of `megabytes`, the dependencies of a `package`, or `steps` edits of a tree of
+    `files` in `directory`."""
     runs = _Runs(client, name)
     async with runs.agent.connect(client), runs.agent.serve(slots=1):
         if "megabytes" in part:
             return await _memory(runs, name, part["megabytes"])
+        if "package" in part:
+            return await _dependencies(runs, name, Path(part["directory"]), part["package"])
         return await _sources(runs, name, Path(part["directory"]), part["files"], part["steps"])
 
 

@@ -65,6 +65,7 @@ class Timing:
     blob_bytes: int = 1 << 30
     workspace_files: int = 10_000  # of 10 KB on average
     workspace_steps: int = 1_000
+    workspace_package: str = "express@5.1.0"  # whose dependencies come from npm's registry, if any
     task_rate: float = 1_157.0  # 100 million tasks a day
 
 

@@ -482,6 +482,8 @@ CLAIMS: tuple[Claim, ...] = (
             (workspace.EDIT, "stored_bytes", 20_000, "bytes"),
             (workspace.RESTORE, "of_baseline", 5, "x"),
             (workspace.LATER_RESTORE, "of_baseline", 1.5, "x"),
+            (workspace.STORE_DEPENDENCIES, "of_baseline", 0.5, "x"),
+            (workspace.RESTORE_DEPENDENCIES, "of_baseline", 0.25, "x"),
             (workspace.MEMORY, "of_baseline", FLAT, "x"),
         )
     ],

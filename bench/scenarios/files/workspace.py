@@ -20,6 +20,8 @@ EDIT = "bytes stored for an edit, relative to an average file"
 RESTORE = "a restore, relative to unpacking a tar.zst"
 LATER_RESTORE = "a restore after many steps, relative to one step"
 MEMORY = "peak memory with a file four times as large"
+STORE_DEPENDENCIES = "storing node_modules, relative to npm ci"
+RESTORE_DEPENDENCIES = "restoring node_modules, relative to npm ci"
 _APP = [sys.executable, "-m", "bench.apps.workspace_app"]
 _COPIES = 10  # the logs and stores of three nodes, and the worker's directories
 _TIMEOUT_S = 1_800.0
@@ -43,6 +45,7 @@ def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
         raise BenchError("the baseline needs the `zstd` command: install it")
     timing, large_bytes = bench.timing, bench.timing.blob_bytes // 2
     need_disk(bench.directory, _COPIES * large_bytes)
+    dependencies = _measure_dependencies(bench, system)
     with bench.fresh(system.another()) as own:
         rows = _part(bench, own, files=timing.workspace_files, steps=timing.workspace_steps)
         smaller, larger = (
@@ -55,7 +58,18 @@ def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
         RESTORE: rows["restore"],
         LATER_RESTORE: rows["later_restore"],
         MEMORY: {"of_baseline": larger / smaller, "worker_mb": larger},
+        **dependencies,
     }
+
+
+def _measure_dependencies(bench: Bench, system: System) -> Mapping[str, Metrics]:
+    if not bench.timing.workspace_package:
+        return {}
+    if not shutil.which("npm"):
+        raise BenchError("the baseline needs the `npm` command: install Node.js")
+    with bench.fresh(system.another()) as own:
+        rows = _part(bench, own, package=bench.timing.workspace_package)
+    return {STORE_DEPENDENCIES: rows["store"], RESTORE_DEPENDENCIES: rows["restore"]}
 
 
 SCENARIO = Scenario(
