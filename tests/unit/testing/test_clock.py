@@ -17,6 +17,7 @@ OWN_CLOCKS = {
     "agentnode/base/outage.py",
     "agentnode/worker/load/monitor.py",
     "agentnode/worker/load/blocking.py",
+    "coord/client/files/directory.py",  # waits for git
 }
 
 
