@@ -20,7 +20,7 @@ esac
 """
 STAND_INS = {
     "bin": "apt-get dpkg-query id micromamba npm",
-    "scripts": "setup setup-node test test-install test-pythons",
+    "scripts": "setup setup-node setup-real-tools test test-install test-pythons",
     ".venv/bin": "mkdocs mypy python ruff uv",
 }
 TESTS = {
@@ -68,6 +68,7 @@ def test_ci_forbids_skips(tmp_path):
         ("apt-get install", "install_programs"),
         ("micromamba", "install_deploy_tools"),
         ("setup-node", "install_node"),
+        ("setup-real-tools", "scripts/setup-real-tools"),
         ("uv pip install", "install_extras"),
     ],
 )
