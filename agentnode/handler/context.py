@@ -949,9 +949,9 @@ class TaskContext(BaseContext):
         All blocks without a `name` share the run's own workspace. A named one is locked during its
         block, and continues in later runs unless the block raises.
 
-        `ignore` lists the patterns of paths that are not stored. `...` stands for the default ones,
-        also within a list: virtual environments, `node_modules` and Python's caches. `setup(root)`
-        rebuilds such paths whenever the files have been restored.
+        `ignore` lists the paths that are not stored, as lines of a `.gitignore`. `setup(root)`
+        rebuilds those whenever the files have been restored. `...` stands for the defaults, also
+        within a list: Python's caches and, with a `setup`, virtual environments and `node_modules`.
         """
         self._check_process()
         return BlockingWorkspaceBlock(self._run, name, ignore, setup, self._on_loop)

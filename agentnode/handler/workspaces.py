@@ -26,8 +26,9 @@ from agentnode.workspace.blocks import Opened, blocks_around, root_of
 from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.files import Files
 from agentnode.workspace.named import NamedFiles
+from agentnode.workspace.rebuilding import Setup
 from agentnode.workspace.recovery import with_parents
-from agentnode.workspace.workspace import Setup, Workspace, described
+from agentnode.workspace.workspace import Workspace, described
 from coord.client import NotFoundError
 from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.stored import BorrowedBlobs
@@ -136,7 +137,7 @@ class _Block:
             names = await workspace.insist(named.take)
         tree = await workspace.insist(partial(load_tree, workspace.blobs, (*names, "")[0]))
         await Files.of(self._run).occupy(workspace)
-        await workspace.record_build((*names, "")[len(tree.blobs)], tree.name)
+        await workspace.builds.record((*names, "")[len(tree.blobs)], tree.name)
         await Files.of(self._run).replace(workspace, tree)
         return tree.name
 
@@ -145,9 +146,9 @@ class _Block:
         assert workspace is not None
         assert named is not None
         tree = await Files.of(self._run).recorded_tree(workspace)
-        names = tree.blobs
-        if names and workspace.built:  # the `setup` of the next run may need that tree too
-            built = await workspace.insist(partial(load_tree, workspace.blobs, workspace.built))
+        names, built_for = tree.blobs, workspace.builds.tree
+        if names and built_for:  # the `setup` of the next run may need that tree too
+            built = await workspace.insist(partial(load_tree, workspace.blobs, built_for))
             names += built.blobs if len(names + built.blobs) <= MAX_BLOBS else ()
         with named.naming_permissions():
             await workspace.insist(partial(named.publish, names))

@@ -162,6 +162,8 @@ class RunFiles(Protocol):
 
     async def close(self) -> None: ...
 
+    def discard(self) -> None: ...
+
 
 class Run(ABC):
     """The state that all durable calls of one run share. A subclass adds the replay rules.

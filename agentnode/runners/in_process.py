@@ -366,7 +366,13 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
         return outcome if around is None else blocking(around.exit(outcome))
 
     name = f"{HANDLER_THREAD}{held.claim.task_id}"
-    return await _finish(run, await _in_thread(attempt, name=name))
+    try:
+        outcome = await _in_thread(attempt, name=name)
+    except asyncio.CancelledError:  # the thread is abandoned, and the next attempt needs its paths
+        if run.files is not None and not held.activity.unfinished():
+            run.files.discard()
+        raise
+    return await _finish(run, outcome)
 
 
 async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:

@@ -16,7 +16,7 @@ from enum import Enum
 from typing import Any, Final, Protocol
 
 from agentnode.replay.lease_paths import LOOK_EVENT, MARK
-from agentnode.workspace.recovery import parents_of
+from coord.client.files.tree import parents_of
 
 
 class Use(Enum):

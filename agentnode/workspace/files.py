@@ -35,9 +35,10 @@ from agentnode.workspace.dependencies import Patterns, ignored
 from agentnode.workspace.disk import BYTES_VARIABLE, FILES_VARIABLE, is_full
 from agentnode.workspace.groups import Ending
 from agentnode.workspace.misuse import check_outer_steps, objection_to
+from agentnode.workspace.rebuilding import Setup
 from agentnode.workspace.recovery import ConflictError
 from agentnode.workspace.step import Step
-from agentnode.workspace.workspace import Setup, Workspace
+from agentnode.workspace.workspace import Workspace
 from coord.client.files.errors import FilesError, TooLargeError
 from coord.client.files.tree import Changes, Tree
 
@@ -554,19 +555,23 @@ class Files:
             await self.settled()
             await self._run.journal.drained()
         finally:
-            self._failure = self._failure or TaskCancelledError(_ENDED)
-            self.advance()
-            works = self._run.held.activity.unfinished()
+            self.discard()
 
-            def remove(_: object = None) -> None:
-                for workspace in [*self._workspaces.values()]:
-                    workspace.home.close(lambda: any(one.is_busy() for one in works))
+    def discard(self) -> None:
+        """Remove the directories, and record nothing more."""
+        self._failure = self._failure or TaskCancelledError(_ENDED)
+        self.advance()
+        works = self._run.held.activity.unfinished()
 
-            if self._lock.locked():
-                # A callback also runs if the task is cancelled, as when a test kills its worker.
-                self._run.journal.keep(self._unlocked()).add_done_callback(remove)
-            else:
-                remove()
+        def remove(_: object = None) -> None:
+            for workspace in [*self._workspaces.values()]:
+                workspace.home.close(lambda: any(one.is_busy() for one in works))
+
+        if self._lock.locked():
+            # A callback also runs if the task is cancelled, as when a test kills its worker.
+            self._run.journal.keep(self._unlocked()).add_done_callback(remove)
+        else:
+            remove()
 
     async def _unlocked(self) -> None:
         async with self._lock:

@@ -13,7 +13,7 @@ from agentnode.replay.history import History
 from agentnode.replay.marks import digest
 from coord.client.files.commits import Commit, Member, Outcomes, commits_in
 from coord.client.files.manifests import derive_tree, load_tree
-from coord.client.files.tree import Blobs, Changes, Entry, Tree, diff, is_same
+from coord.client.files.tree import Blobs, Changes, Entry, Tree, diff, is_same, parents_of
 
 _INSEPARABLE: Final = (
     "step {gone!r} runs again, but the files of entry {commit} have its changes together with"
@@ -187,11 +187,6 @@ def with_parents(changes: Changes, tree: Tree, source: Tree) -> Changes:
 
 def is_directory(entry: Entry | None) -> bool:
     return entry is not None and entry.kind == "directory"
-
-
-def parents_of(path: str) -> list[str]:
-    """Return the directories above a relative path."""
-    return [path[:at] for at, character in enumerate(path) if character == "/"]
 
 
 def _name(key: str) -> str:

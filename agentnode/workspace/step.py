@@ -132,9 +132,14 @@ class Step:
         self.workspaces, self.is_running, self._has_begun = (), False, False
         is_success = bool(items) and items[-1].key == self.slot.key
         replacement = self.replacement if is_success else None
-        identity = self.call, self.slot.key, self.outer is not None
-        rest = replacement, self.is_in_graph, self.origin.cleanup, self.is_model_call
-        return Ending(*identity, workspaces, self.footprint, items, on_written, *rest)
+        is_nested, footprint = self.outer is not None, self.footprint
+        return Ending(
+            *(self.call, self.slot.key, is_nested, workspaces, footprint, items, on_written),
+            replacement=replacement,
+            is_in_graph=self.is_in_graph,
+            is_cleanup=self.origin.cleanup,
+            is_model_call=self.is_model_call,
+        )
 
     def end(self) -> None:
         if self.is_running:

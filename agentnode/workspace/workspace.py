@@ -3,33 +3,28 @@
 from __future__ import annotations
 
 import gc
-import inspect
 import itertools
-import json
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Final, TypeVar
 
 from agentnode.base.outcome import ReplayAgainError
-from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.work.trees import start_time
 from agentnode.errors import ReplayError, RetryLater
-from agentnode.replay.history import aside_key
 from agentnode.replay.journal import insist
-from agentnode.replay.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
+from agentnode.replay.lease_paths import MARK_BYTES
 from agentnode.replay.run import Run
 from agentnode.workspace import dependencies
 from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.disk import limits
 from agentnode.workspace.home import Home
+from agentnode.workspace.rebuilding import Builds, Setup
 from agentnode.workspace.recovery import (
     ConflictError,
     Recovery,
     is_directory,
     next_basis,
-    parents_of,
     undoing,
     with_parents,
 )
@@ -42,13 +37,11 @@ from coord.client.files.directory import Directory
 from coord.client.files.errors import ChangedError, FilesError
 from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.stored import TaskBlobs
-from coord.client.files.tree import EMPTY, Changes, Tree, diff, is_same
+from coord.client.files.tree import EMPTY, Changes, Tree, diff, is_same, parents_of
 from coord.client.runs.restores import restore_item
 from coord.common import clock
 
 _T = TypeVar("_T")
-
-Setup = Callable[[Path], object]
 
 _SHOWN_PATHS: Final = 3
 _OUTSIDE: Final = (
@@ -108,8 +101,7 @@ class Workspace:
         self._earlier: Changes = {}  # what had changed in the background before the running steps
         self._steps_began_s = 0.0
         self._misfit = ""  # why this worker cannot run the stored dependencies
-        self._installed = set[object]()
-        self.built = self._recorded_build()  # the tree that the ignored dependencies are for
+        self.builds = Builds(run, self.root.name, self.recovery.trees, numbers)
 
     @property
     def is_ready(self) -> bool:
@@ -197,20 +189,18 @@ class Workspace:
         await self.check()
         await off_loop(self.home.hide)
 
-    # ---- setup
-
     async def _set_up(self, setup: Setup) -> None:
         """Keep the new files of `setup`, such as a generated module. Undo its other changes,
         because a person may have approved the files as they were."""
         built = self.tree
         try:
-            await self._call(setup)
-        except Exception:  # a step may have left a manifest that does not match its lock file
-            if self.built in ("", self.tree.name):
+            await self.builds.run(setup, self.root)
+        except Exception:
+            if self.builds.tree in ("", self.tree.name):
                 raise
-            built = await self.insist(partial(load_tree, self.blobs, self.built))
+            built = await self.insist(partial(load_tree, self.blobs, self.builds.tree))
             await self.switch(built)
-            await self._call(setup)
+            await self.builds.run(setup, self.root)
             await self.switch(self.tree)
         if await off_loop(self.home.users):
             self.has_background = self.home.had_processes = True
@@ -223,32 +213,10 @@ class Workspace:
             await self.switch(self.tree, keep=await off_loop(self.home.being_written))
         await self.note_dependencies(built.name)
 
-    async def _call(self, setup: Setup) -> None:
-        with self._run.held.activity.step("the workspace's setup", bool):
-            if inspect.isawaitable(work := await off_loop(partial(setup, self.root))):
-                await work
-
     async def note_dependencies(self, tree: str) -> None:
         """If the ignored dependencies have changed, record that they are for this tree."""
-        if self.setup is not None:
-            look = partial(dependencies.installed, self.root, self._directory.skipped)
-            earlier, self._installed = self._installed, await off_loop(look)
-            if self._installed and self._installed != earlier:
-                await self.record_build(tree, self.tree.name)
-
-    async def record_build(self, built: str, tree: str) -> None:
-        """The record counts as long as a commit of `tree` does."""
-        claim = self._run.held.claim
-        if built != self.built and claim.feature_level >= STABLE_PATHS_LEVEL:
-            self.built, what = built, f"built {self.root.name} {next(self._numbers)}"
-            key = aside_key("the workspace", what, claim.fencing_token)
-            item = JournalWrite(JournalState.STEP, key, json.dumps([built, tree]).encode())
-            await self._run.journal.write_in_order(item)
-
-    def _recorded_build(self) -> str:
-        asides, mark = self._run.history.asides, f"the workspace: built {self.root.name} "
-        found = [json.loads(one.outcome) for key, one in asides.items() if mark in key]
-        return str(["", *(built for built, tree in found if tree in self.recovery.trees)][-1])
+        if self.setup and await self.builds.has_changed(self.root, self._directory.skipped):
+            await self.builds.record(tree, self.tree.name)
 
     # ---- after a step
 
@@ -354,11 +322,8 @@ class Workspace:
             gc.collect()  # the failed step may have dropped it
             if paths := paths & await off_loop(self.home.being_written):
                 raise ReplayAgainError(_STILL_OPEN.format(paths=described([*paths])))
-        leaf, rewritten, stale = (
-            self.root.name if self._is_imported else "",
-            set[str](),
-            list[str](),
-        )
+        leaf = self.root.name if self._is_imported else ""
+        rewritten, stale = set[str](), list[str]()
 
         def rewrite(marked: set[str]) -> set[str]:
             relocated = partial(self._run.directories.relocated, imported_into=leaf)
@@ -366,19 +331,10 @@ class Workspace:
             return rewritten
 
         self._needs_setup = True
-        restore = partial(
-            self._directory.restore,
-            self.blobs,
-            tree,
-            MARK_BYTES,
-            rewrite,
-            **({"keep": keep} if keep else {}),
-        )
+        restore = partial(self._directory.restore, self.blobs, tree, MARK_BYTES, rewrite, keep)
         try:
             await self.insist(restore)
-        except (
-            ChangedError
-        ) as error:  # a background process is in the way, and ends with the attempt
+        except ChangedError as error:  # the process that is in the way ends with the attempt
             raise RetryLater(0, str(error)) from None
         if stale:
             self._run.warn_once("binary paths", _NOT_RELOCATED.format(paths=described(stale)))

@@ -182,8 +182,8 @@ BUGS = {
     ),
     "files_follow_their_run": (
         "submit+workspace+crash",
-        "agentnode.workspace.workspace.Workspace._restore",
-        lambda original, workspace, tree: original(workspace, workspace._directory.tree),
+        "agentnode.workspace.workspace.Workspace.switch",
+        lambda original, workspace, *_, **__: original(workspace, workspace._directory.tree),
     ),
     "a_changed_priority_applies": (
         "submit+key+priority+crash",

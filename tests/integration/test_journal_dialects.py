@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import grpc
 import pytest
@@ -219,6 +220,27 @@ async def test_an_http_worker_is_a_plain_one() -> None:
         await call(http, "Tasks/Release", {"items": [lease]})
         assert not await client.tasks.claim(["default"])
         assert len((await call(http, "Tasks/Claim", claim))["tasks"]) == 1
+
+
+async def test_a_recorded_workspace_path_needs_a_new_worker(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path))
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def edit(ctx: Context) -> None:
+        async with ctx.workspace() as root:
+            await ctx.step(Path.touch, root / "a")
+            await ctx.wait("go")
+
+    async with cluster_and_channel() as (cluster, channel):
+        workers, handle = cluster.work(agent), await edit.submit()
+        await cluster.advance(10)
+        await workers.stop()
+        await handle.signal("go")
+        worker = await PlainWorker(channel).open()
+        assert await worker.claim(journal_format=4) == []
+        assert "worker of 0.7.0" in (await cluster.client.tasks.explain(handle.task_id)).summary
+        assert len(await worker.claim(journal_format=5, wait_ms=5_000)) == 1
 
 
 @on_virtual_time

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import os
+import subprocess
 from collections import Counter
 from pathlib import Path
 from unittest import mock
@@ -49,19 +50,23 @@ def contents(root: Path) -> dict[str, str]:
     return {str(one.relative_to(root)): one.read_text() for one in sorted(files)}
 
 
+def shell(root: Path, command: str) -> str:
+    return subprocess.check_output(command, shell=True, cwd=root, text=True)
+
+
 def slow_disk(seconds):
     """Pause for `seconds()` around the work on a directory, which takes no virtual time."""
 
     def slowed(method):
-        async def call(*arguments):
+        async def call(*arguments, **options):
             await asyncio.sleep(seconds())
-            result = await method(*arguments)
+            result = await method(*arguments, **options)
             await asyncio.sleep(seconds())
             return result
 
         return call
 
-    names = "scan", "save", "restore"
+    names = "scan", "settled_scan", "save", "restore"
     return mock.patch.multiple(Directory, **{one: slowed(getattr(Directory, one)) for one in names})
 
 

@@ -21,6 +21,13 @@ async def _append(root: Path, line: str, seconds: int) -> list[str]:
     return (root / "log").read_text().splitlines()
 
 
+def _install(root: Path) -> None:
+    """Leave a dependency that refers to the workspace by its absolute path."""
+    (root / "node_modules").mkdir()
+    (root / "node_modules/.package-lock.json").touch()
+    (root / "node_modules/log").symlink_to(root / "log")
+
+
 class Workspace(Feature):
     """The steps last long enough that events find half-written lines. A named workspace has a
     lock, so it has the restrictions of `Lock`. After a revival, it needs the same operator."""
@@ -56,12 +63,13 @@ class Workspace(Feature):
         draft = answer.drafts[0]
         async with ctx.workspace() as root:
             await ctx.step(_append, root, draft, 20)
+            await ctx.step(_install, root)
             revised = await ctx.call(program.revise, await ctx.snapshot_files(root))
             await ctx.restore_files(root, revised)
             if self.may_lock:
                 async with ctx.workspace(f"tenant/{answer.order.tenant}") as shared:
                     answer.notes["shared lines"] = await ctx.step(_append, shared, draft, 40)
-            answer.notes["own lines"] = await ctx.step(_append, root, "signed", 20)
+            answer.notes["own lines"] = await ctx.step(_append, root / "node_modules", "signed", 20)
 
     async def took_effect(self):
         answers = [run.answer for run in self.trial.runs if run.answer]

@@ -7,6 +7,7 @@ import pytest
 
 from agentnode import Context
 from tests.support.pages import Page
+from tests.support.ports import free_port
 from tests.support.workspaces import contents, disk  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("disk")
@@ -44,6 +45,29 @@ async def test_the_parent_takes_the_fix_that_works(guide, cluster):
     cluster.work(guide.agent)
     handle = await guide.repair.submit(["answer = 41", "answer = 42", "answer = 43"])
     assert await handle.result() == "True"
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not (shutil.which("git") and shutil.which("curl")), reason="install git, curl")
+async def test_a_resumed_run_has_its_token_and_its_server(guide, cluster, tmp_path, monkeypatch):
+    @guide.agent.task()
+    async def browse(ctx: Context, port: int) -> list[str]:
+        async with ctx.workspace() as root:
+            await guide.clone(ctx, root, str(tmp_path / "origin"))
+            await guide.fetch(ctx, root, port)
+            await ctx.sleep(5_000)
+            asked = await ctx.exec("git credential fill", cwd=root, input="url=http://127.0.0.1\n")
+            found = await ctx.exec('grep -rl "$GIT_TOKEN" .', cwd=root)
+            return [await guide.fetch(ctx, root, port), asked.stdout, found.stdout]
+
+    monkeypatch.setenv("GIT_TOKEN", "a-token-of-the-worker")
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    git(tmp_path, "init", "origin")
+    cluster.work(guide.agent)
+    page, credentials, found = await (await browse.submit(free_port())).result()
+    assert "server.log" in page
+    assert "password=a-token-of-the-worker" in credentials
+    assert not found
 
 
 @pytest.mark.slow

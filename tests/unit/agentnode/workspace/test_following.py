@@ -13,7 +13,15 @@ import pytest
 from agentnode import Agent, Context, FileSnapshot, Retry, TaskContext
 from coord.testing import crash_everywhere
 from tests.support.cross_products import sampled
-from tests.support.workspaces import Fleet, append, append_slowly, both_fleets, contents, world
+from tests.support.workspaces import (
+    Fleet,
+    append,
+    append_slowly,
+    both_fleets,
+    contents,
+    shell,
+    world,
+)
 
 
 async def in_coroutine(ctx, waits=True):
@@ -247,10 +255,6 @@ async def test_all_blocks_without_a_name_share_their_files(fleet):
             return await ctx.step(contents, root)
 
     assert await fleet.result(await fleet.start(body)) == {"a": "12"}
-
-
-def shell(root: Path, command: str) -> str:
-    return subprocess.check_output(command, shell=True, cwd=root, text=True)
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agentnode import Context
-from agentnode.replay.lease_paths import new_lease_path
+from agentnode.replay.lease_paths import MARK, base_directory
 from agentnode.workspace.disk import LeaseDirectory, remove_own
 from coord.client import CoordError
 from coord.client.files.stored import TaskBlobs
@@ -74,17 +74,6 @@ async def test_a_step_may_not_change_files_before_its_inner_step(fleet):
     assert "'dir/a' in the workspace" in await fleet.error(await fleet.start(body))
 
 
-async def test_setup_may_not_change_stored_files(fleet):
-    async def body(ctx):
-        async with ctx.workspace(setup=lambda root: append(root, "a", "x")) as root:
-            await ctx.step(append, root, "a", "1")
-            await ctx.wait("go")
-            await ctx.step(contents, root)
-
-    await fleet.signal(handle := await fleet.start(body))
-    assert "setup changed 'a'" in await fleet.error(handle)
-
-
 async def test_a_step_after_the_block_is_sent_back_into_it(fleet):
     async def body(ctx):
         async with ctx.workspace() as root:
@@ -129,7 +118,6 @@ async def test_a_child_may_get_output_that_mentions_the_workspace(fleet):
             ({"name": 7}, "name of a workspace"),
             ({"name": "x" * 151}, "name of a workspace"),
             ({"ignore": None}, "list of patterns"),
-            ({"ignore": ["!keep"]}, "!keep"),
             ({"setup": "make"}, "setup must be a function"),
         ],
     ),
@@ -205,6 +193,10 @@ async def test_a_step_that_keeps_filling_the_disk_parks_its_run(fleet):
     assert (await fleet.result(handle), len(world.ran)) == ({"a": "1"}, 5)
 
 
+def new_lease_path(number):
+    return f"{base_directory()}/{MARK}{number:031x}"
+
+
 async def test_a_new_worker_removes_only_the_directories_of_dead_ones(fleet, disk):
     live = LeaseDirectory(new_lease_path(1))
     os.makedirs(f"{new_lease_path(2)}/files/dir")
@@ -270,11 +262,11 @@ def installing(folder, **options):
 @pytest.mark.slow
 @sampled(
     pytest.mark.parametrize(
-        ("folder", "ignore"), [(".venv", ...), ("ui/node_modules", [..., "*.o"])]
+        ("folder", "ignore"), [(".venv", [".venv"]), ("ui/node_modules", [..., "node_*/"])]
     ),
     both_fleets,
 )
-async def test_dependencies_without_a_setup_stop_the_run_until_it_has_one(fleet, folder, ignore):
+async def test_ignored_dependencies_stop_the_run_until_it_has_a_setup(fleet, folder, ignore):
     handle = await fleet.start(installing(folder, ignore=ignore))
     for _ in range(2):
         assert f"{folder!r} in the workspace is ignored" in (error := await fleet.error(handle))
@@ -295,7 +287,7 @@ async def test_dependencies_without_a_setup_stop_the_run_until_it_has_one(fleet,
 
 
 @sampled(
-    pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache", "shop.egg-info"]),
+    pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache"]),
     both_fleets,
 )
 async def test_a_cache_needs_no_setup(fleet, folder):

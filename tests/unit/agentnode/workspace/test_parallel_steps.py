@@ -199,12 +199,12 @@ async def test_a_draining_worker_records_an_effect_that_was_waiting(fleet):
 async def test_a_step_that_waits_for_a_held_outcome_is_reported(fleet, capsys):
     written = asyncio.Event()
 
-    async def after_the_write():
+    async def after_the_write(root):
         await written.wait()
 
     async def body(ctx):
         async with ctx.workspace() as root:
-            waiting = asyncio.create_task(ctx.step(after_the_write, key="waiting"))
+            waiting = asyncio.create_task(ctx.step(after_the_write, root, key="waiting"))
             await ctx.step(append_slowly, root, "a", "1", 2)
             written.set()
             await waiting
