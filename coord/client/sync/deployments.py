@@ -54,6 +54,7 @@ class Deployments:
         """Move the runs pinned to version `source` to `target`, or unpin them if `target` is empty.
         With `workflow_id` or `task_id`, move only that run and its descendants. Running attempts
         finish on their current worker, and tasks that the target does not handle are not moved.
+        Both can also be releases. A run that does not fit the target release stays where it was.
 
         Returns when the move is complete. `timeout_ms` applies to each underlying request."""
         self._loop.run(
