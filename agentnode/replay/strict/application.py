@@ -12,6 +12,8 @@ from functools import lru_cache, partial
 from types import CellType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
+from agentnode.replay.strict.lists import RecentLists
+
 _OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 # Lists are missing, because a run may have appended its own objects to a global one.
@@ -37,6 +39,7 @@ class Application:
     def __init__(self, handler: object = None) -> None:
         self.handler = handler
         self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
+        self.lists = RecentLists()
         self._classes: dict[type, bool] = {}
 
     def is_defined_by_run(self, kind: type) -> bool:

@@ -10,14 +10,15 @@ import dataclasses
 import hashlib
 import inspect
 import io
+import itertools
 import json
 import re
 import sys
 import threading
-import zlib
 from collections import OrderedDict, deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from contextlib import suppress
+from datetime import datetime
 from enum import Enum
 from fractions import Fraction
 from functools import lru_cache, partial
@@ -47,8 +48,10 @@ from agentnode.replay.lease_paths import MARK, portable
 from agentnode.replay.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
+from agentnode.replay.strict.lists import MIN_ITEMS
 from coord.client import Fence
 from coord.client.serializer.plain import SECRETS
+from coord.common.checksum import crc32
 
 CAPTURED: Final = "captured "  # begins the name of a captured variable
 OWNER: Final = "bound object"
@@ -75,6 +78,7 @@ _PART_BITS: Final = 24
 _NAMED_PARTS: Final = 12
 _MIN_INT: Final = -(2**63)  # of MessagePack
 _MAX_INT: Final = 2**64 - 1
+_tags: Final = itertools.count()
 _encode: Final = json.JSONEncoder(
     sort_keys=True, separators=(",", ":"), check_circular=False
 ).encode
@@ -124,7 +128,7 @@ def data_of(
     named = texts[_NAMED_PARTS - 1 :: -1]
     parts, bits = 0, _PART_BITS // (len(named) or 1)
     mask = (1 << bits) - 1
-    for checksum in map(zlib.crc32, named):
+    for checksum in map(crc32, named):
         parts = parts << bits | checksum & mask
     whole = hashlib.blake2b(b"".join(texts)).digest()[: _WHOLE_DIGITS // 2]
     digest = (whole + parts.to_bytes(_PART_BITS // 8)).hex()
@@ -283,6 +287,9 @@ class Reader:
         if kind is str:
             return encode_basestring_ascii(portable(value))
         try:
+            if kind is list and len(value) >= MIN_ITEMS:
+                with suppress(TypeError, ValueError, OverflowError):  # it has no image
+                    return self._of_long_list(value[:])
             if (kind is list or kind is dict) and (image := image_of(value)) is not None:
                 try:
                     text = _encode(value)
@@ -294,6 +301,35 @@ class Reader:
             return "null" if plain is None else portable(_encode(plain))
         except RecursionError:
             raise UnusableError("objects that are nested too deeply: pass less of them") from None
+
+    def _of_long_list(self, items: list[Any]) -> str:
+        """Return the same as `_text`, faster. See `agentnode.replay.strict.lists`."""
+        met: dict[int, object] = {}
+
+        def expand(value: Any) -> list[Any]:
+            tag, parts_of = _imaging(type(value))
+            if parts_of is _attributes_of and id(value) in met:
+                raise TypeError("an image would repeat a shared object, however large it is")
+            met[id(value)] = value
+            return [tag, parts_of(value)]
+
+        def encode(added: list[Any]) -> tuple[str, list[object]]:
+            reader, plain = Reader(self._application), []
+            for item in added if met else ():
+                plain.append(reader._plain(item))
+                reader._seen.clear()  # an item's marks must not depend on which others are new
+            text = portable(_encode(plain or added))
+            if reader._has_gap:
+                raise TypeError("the enclosing objects must learn of the gap")
+            return text, reader._image
+
+        image = msgpack.packb(items, strict_types=True, default=expand)
+        found = self._application.lists.encode(items, image, not met, encode)
+        if self._check_generated is not None:
+            for one in met.values():
+                self._check_generated(one)
+        self._image += found.marks if met else [image]
+        return "".join(("[", *found.texts, "]"))
 
     def _plain(self, value: Any) -> Any:
         """Return JSON data for a value, or None if the value is left out."""
@@ -416,6 +452,21 @@ class Reader:
         if self._is_complete:
             raise OpaqueError(kind.__name__)
         return None
+
+
+@lru_cache(1_024)
+def _imaging(kind: Any) -> tuple[object, Callable[[Any], object]]:
+    """Return a unique tag for a class, and the function that returns all the data of an instance.
+    Raises TypeError if there is none."""
+    tag = msgpack.ExtType(0, b"%d" % next(_tags))
+    if kind is tuple:
+        return tag, list
+    if kind is datetime or kind in SCALARS:
+        return tag, str
+    has_fields = issubclass(kind, pydantic.BaseModel) or dataclasses.is_dataclass(kind)
+    if not has_fields or _is_value(kind) or issubclass(kind, BaseException):
+        raise TypeError(kind)
+    return tag, _attributes_of
 
 
 def _is_global(function: FunctionType) -> bool:

@@ -85,13 +85,17 @@ def _factories_of(kind: type, package: str) -> dict[str, _Remembering]:
     return found
 
 
+@lru_cache(4_096)
+def _model_factories(kind: Any) -> list[tuple[str, Factory]]:
+    fields = kind.model_fields.items()
+    return [(name, one.default_factory) for name, one in fields if one.default_factory is not None]
+
+
 def generated_fields(value: Any, package: str) -> Sequence[tuple[str, Factory]]:
     """Return the name and the factory of each such field."""
     kind: Any = type(value)
     if isinstance(value, pydantic.BaseModel):
-        unset = kind.model_fields.keys() - value.model_fields_set
-        fields: list[Any] = [(name, kind.model_fields[name].default_factory) for name in unset]
-        return [one for one in fields if one[1] is not None]
+        return [one for one in _model_factories(kind) if one[0] not in value.model_fields_set]
     if not (factories := _factories_of(kind, package)):
         return ()
     made = (pair for pair in factories.items() if pair[1].has_made(getattr(value, pair[0], None)))

@@ -178,6 +178,8 @@ class Judge:
             self._queue.popleft()
         elif call.record is not None and call.is_replayed and call.record in self._queue:
             self._queue.remove(call.record)
+        if call.record is not None:  # the record outlives the call, and must not keep its arguments
+            call.record.call = Call(id=call.id, name=call.name)
 
     # ---- verdicts
 

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.strict import act, app, world
 from tests.adapters.tracers.plugin import tracer
+from tests.support.strict import act, app, world
 
 __all__ = ["app"]
 
