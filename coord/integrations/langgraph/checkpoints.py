@@ -262,7 +262,7 @@ class Checkpoints:
     ) -> list[Compare]:
         """Return the conditions that the head is the expected one, and that a known parent still
         exists, and with it its blobs."""
-        has_blobs = known is not None and any(value.blob for value in known.values.values())
+        has_blobs = known is not None and any(value.blobs for value in known.values.values())
         if known is not None and known.number and not has_blobs:  # one comparison is enough
             return [Compare.mod_revision(head_key, "=", known.revision)]
         is_head = Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)

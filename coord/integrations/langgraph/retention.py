@@ -20,6 +20,7 @@ from coord.integrations.langgraph.storage import (
     batches,
     decode_value,
     encode,
+    piece_size,
 )
 
 _KINDS: Final = ("head", "checkpoint", "writes")
@@ -67,7 +68,8 @@ class Thread(NamedTuple):
         return found
 
     def blobs(self) -> set[str]:
-        return {value.blob for value in self.values({*self.records, *self.writes}) if value.blob}
+        values = self.values({*self.records, *self.writes})
+        return {one for value in values for one in value.blobs}
 
 
 async def read_thread(storage: Storage, thread: str) -> Thread:
@@ -99,8 +101,9 @@ def retained(state: Thread, retention: Retention) -> set[Place]:
         if place not in heads and counts[place[0]] > (retention.keep or len(state.records)):
             continue
         for value in state.values([place]):
-            total += 0 if value.blob in blobs else value.size
-            blobs.update([value.blob] if value.blob else ())
+            shared = sum(map(piece_size, blobs.intersection(value.pieces)))
+            total += 0 if value.blob in blobs else value.size - shared
+            blobs.update(value.blobs)
         if place in heads or total <= (retention.max_bytes or total):
             kept.add(place)
     finished = {place[0] for place in heads if _is_finished_call(state, place, kept)}
@@ -164,7 +167,7 @@ async def _delete(
             storage.key("writes", thread, *place, task) for task in state.writes.get(place, ())
         ]
     await storage.delete(keys)
-    released = {value.blob for value in state.values(doomed)}
+    released = {one for value in state.values(doomed) for one in value.blobs}
     await _sweep(storage, thread, released, thorough=thorough)
 
 
@@ -288,7 +291,7 @@ async def _copy(storage: Storage, state: Thread, target: str) -> bool:
     conditions = [Compare.missing(storage.key("head", target, ""))]
 
     async def copied(value: Value) -> Value:
-        if value.blob and value not in copies:
+        if value.blobs and value not in copies:
             copies[value] = await storage.pack(target, await storage.unpack(value))
         return copies.get(value, value)
 

@@ -59,6 +59,9 @@ class CoordSaver(BaseCheckpointSaver):
     Each thread keeps its latest `keep` checkpoints, as long as they fit in `max_bytes`; None lifts
     a limit. `types` lists the classes in the state that are more than plain data (see
     `SafeSerializer`), and `serde` replaces that serializer. All keys start with `prefix`.
+
+    With `incremental`, a large value that grows, such as a list of messages, is not uploaded again
+    for each checkpoint. Every process that reads such a thread needs release 0.7.0 or later.
     """
 
     def __init__(
@@ -70,6 +73,7 @@ class CoordSaver(BaseCheckpointSaver):
         types: Iterable[type] = (),
         serde: Any = None,
         prefix: str = "langgraph/",
+        incremental: bool = False,
     ) -> None:
         for name, limit in ("keep", keep), ("max_bytes", max_bytes):
             if limit is not None and (type(limit) is not int or limit < 1):
@@ -80,6 +84,7 @@ class CoordSaver(BaseCheckpointSaver):
         self._connection = Connection(client, "CoordSaver")
         self._retention = Retention(keep, max_bytes)
         self._prefix = check_prefix(prefix)
+        self._incremental = incremental
         self._recent: _Recent[tuple[str, str], Known] = _Recent()
         self._new_bytes: _Recent[str, int] = _Recent()  # by thread, since its last trim
         self._bases: _Recent[str, bytes] = _Recent(_RECENT_BLOBS)
@@ -228,7 +233,9 @@ class CoordSaver(BaseCheckpointSaver):
         writer = Writer.current()
 
         def work(client: Client, fence: Fence | None) -> Awaitable[_T]:
-            storage = Storage(client, fence, self._prefix, self._bases, writer, self._noted)
+            storage = Storage(
+                client, fence, self._prefix, self._bases, writer, self._noted, self._incremental
+            )
             return operation(Checkpoints(storage, self.serde, self._recent, self._batcher), *args)
 
         return work

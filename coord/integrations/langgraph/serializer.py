@@ -12,10 +12,13 @@ import enum
 import importlib
 import inspect
 import sys
+import weakref
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+import msgpack
 import ormsgpack
 from langgraph._internal._serde import build_serde_allowlist
 from langgraph.checkpoint.serde import jsonplus
@@ -42,6 +45,8 @@ _DATA_MODULES: Final = tuple(
     for name in ("agents", "documents", "messages", "outputs", "prompt_values")
 )
 _signature_of: Final = lru_cache(maxsize=256)(inspect.signature)
+# By the ID of each living message: a cheap, exact copy of its fields, and its serialized form.
+_messages: Final[dict[int, tuple[bytes, bytes]]] = {}
 
 
 class _Call(NamedTuple):
@@ -68,10 +73,24 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
         return SafeSerializer([*self._listed, *extra_allowlist])
 
     def dumps_typed(self, obj: Any) -> tuple[str, bytes]:
+        if type(obj) is list and all(map(_is_message, set(map(type, obj)))):
+            packer = msgpack.Packer(strict_types=True)
+            with suppress(TypeError, ValueError, OverflowError):  # one has more than built-in data
+                parts = [self._dump_message(one, packer) for one in obj]
+                return "msgpack", b"".join([packer.pack_array_header(len(parts)), *parts])
         form, data = super().dumps_typed(obj)
         if form == "msgpack":
             self._checked_names(_calls_in(data))
         return form, data
+
+    def _dump_message(self, message: Any, packer: Any) -> bytes:
+        """Every checkpoint has all earlier messages, so serialize one only if it has changed."""
+        fields = packer.pack([type(message).__name__, vars(message), message.__pydantic_extra__])
+        if (known := _messages.get(id(message))) is None:
+            weakref.finalize(message, _messages.pop, id(message), None)
+        if known is None or known[0] != fields:
+            known = _messages[id(message)] = fields, SafeSerializer.dumps_typed(self, message)[1]
+        return known[1]
 
     def loads_typed(self, data: tuple[str, bytes]) -> Any:
         if data[0] in _PLAIN_FORMATS:
@@ -120,6 +139,10 @@ class DeclaredSerializer(SafeSerializer):
                     " not declare: if you trust it, list it in CoordSaver(types=[...])"
                 )
         return super()._checked_names(calls)
+
+
+def _is_message(kind: type) -> bool:
+    return kind.__module__.startswith("langchain_core.messages.") and issubclass(kind, BaseModel)
 
 
 def _check_arguments(kind: Any, call: _Call) -> None:

@@ -13,6 +13,7 @@ once a transaction refers to it. That is how the task's fence covers blobs too."
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import uuid
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
@@ -41,17 +42,32 @@ _COMPRESSED_SIZES: Final = range(512, 65_536)  # larger values become blobs eith
 _PATCHED_BYTES: Final = 256 * 1024  # the largest value, and the largest blob, that a patch is for
 _FAST_LEVEL: Final = 1  # not for patches: at this level, zstd indexes only the end of a dictionary
 BATCH_KEYS: Final = 100
+_PIECES_LEVEL: Final = 12
+_HEAD: Final = 16  # the bytes at the start of a serialized list that may hold its length
 
 
 class Value(NamedTuple):
     """A serialized value of `size` bytes. It is in `data`, compressed if that is shorter than
     `size`, or else in `blob`. With both, `data` is a patch: it is compressed with the blob as its
-    dictionary. A list of messages therefore needs an upload only once it has grown enough."""
+    dictionary. A list of messages therefore needs an upload only once it has grown enough.
+
+    An incremental saver stores a value that has grown at its end in `pieces`. These blobs hold
+    consecutive parts of it, each preceded by `_HEAD` bytes that do not count. `data` then has the
+    value's first `_HEAD` bytes and its end, compressed. Release 0.6.0 rejects such a value."""
 
     form: str
     size: int
     data: bytes = b""
     blob: str = ""
+    pieces: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, fields: list[Any]) -> Value:
+        return cls._make([*fields[:4], tuple(fields[4:])])
+
+    @property
+    def blobs(self) -> tuple[str, ...]:
+        return (self.blob,) if self.blob else self.pieces
 
 
 class Record(NamedTuple):
@@ -71,19 +87,27 @@ class Record(NamedTuple):
     @classmethod
     def decode(cls, data: bytes) -> Record:
         parent, body, metadata, values, *rest = msgpack.unpackb(data)
-        channels = {name: Value(*value) for name, value in values.items()}
-        return cls(parent, Value(*body), Value(*metadata), channels, *rest)
+        channels = {name: Value.of(value) for name, value in values.items()}
+        return cls(parent, Value.of(body), Value.of(metadata), channels, *rest)
 
     def parts(self) -> list[Value]:
         return [self.body, self.metadata, *self.values.values()]
 
 
 def encode(stored: Record | Value | list[Any]) -> bytes:
-    return msgpack.packb(stored)
+    return msgpack.packb(_fields(stored))
+
+
+def _fields(part: Any) -> Any:
+    if isinstance(part, Value):
+        return [*part[:4], *part.pieces]
+    if isinstance(part, dict):
+        return {name: _fields(one) for name, one in part.items()}
+    return [*map(_fields, part)] if isinstance(part, Record) else part
 
 
 def decode_value(data: bytes) -> Value:
-    return Value(*msgpack.unpackb(data))
+    return Value.of(msgpack.unpackb(data))
 
 
 def batches(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
@@ -100,6 +124,30 @@ def _dictionary(base: bytes) -> zstandard.ZstdCompressionDict:
     return zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
 
 
+def _label(piece: bytes) -> str:
+    """Return the end of a blob's name, by which a later value recognizes its content."""
+    return f"-{hashlib.sha256(piece[_HEAD:]).hexdigest()[:32]}-{len(piece) - _HEAD}"
+
+
+def piece_size(name: str) -> int:
+    """Return the size in a blob's label, or 0 if it has none."""
+    label = name.rpartition("/")[2].split("-")[1:]
+    return int(label[1]) if label else 0
+
+
+def _shared_pieces(old: Value, data: bytes) -> tuple[list[str], int]:
+    """Return the blobs that `data` can keep, and their total size. Each is larger than all that
+    follows it, so a value has few pieces, and each byte is uploaded only a few times."""
+    kept, start = [], 0
+    for name in old.blobs:
+        end = start + (size := piece_size(name)) + _HEAD
+        if len(data) - end >= size or not name.endswith(_label(data[start:end])):
+            break
+        kept.append(name)
+        start += size
+    return kept, start
+
+
 class Storage:
     """The keys and blobs of a saver, for the duration of one of its calls. `bases` has the
     contents of recent blobs, by name. `noted` has the task that this process has last recorded as
@@ -113,7 +161,9 @@ class Storage:
         bases: dict[str, bytes],
         writer: Writer,
         noted: dict[str, str],
+        incremental: bool,
     ) -> None:
+        self._incremental = incremental
         self._bases = bases
         self._writer = writer
         self.noted = noted
@@ -146,7 +196,7 @@ class Storage:
         await self.note_writer(thread)
         self.packed_bytes += len(data)
         short = data
-        has_outgrown = old is not None and old.blob and len(data) >= old.size
+        has_outgrown = old is not None and old.blobs and len(data) >= old.size
         if len(data) in _COMPRESSED_SIZES and not has_outgrown:
             short = min(data, zstandard.compress(data, _FAST_LEVEL), key=len)
         if len(short) <= INLINE_BYTES:
@@ -155,18 +205,33 @@ class Storage:
             patch = zstandard.ZstdCompressor(dict_data=_dictionary(base)).compress(data)
             if len(patch) <= INLINE_BYTES:
                 return Value(form, len(data), patch, old.blob)
-        blob = await self.client.blobs.put(self.blob_prefix(thread) + uuid.uuid4().hex, data)
+        kept, start = _shared_pieces(old, data) if old and self._incremental else ([], 0)
+        if old and kept and (old.pieces or await self._allows_pieces()):
+            if len(end := data[start + _HEAD :]) > INLINE_BYTES:
+                kept, end = [*kept, await self._upload(thread, data[start:])], b""
+            short = zstandard.compress(data[:_HEAD] + end, _FAST_LEVEL)
+            return Value(form, len(data), short, pieces=tuple(kept))
+        self._remember(name := await self._upload(thread, data), data)
+        return Value(form, len(data), blob=name)
+
+    async def _allows_pieces(self) -> bool:
+        return (await self.client.cluster.level()).level >= _PIECES_LEVEL
+
+    async def _upload(self, thread: str, data: bytes) -> str:
+        name = uuid.uuid4().hex + (_label(data) if self._incremental else "")
+        blob = await self.client.blobs.put(self.blob_prefix(thread) + name, data)
         self._uploads.append(blob)
-        self._remember(blob.name, data)
-        return Value(form, len(data), blob=blob.name)
+        return blob.name
 
     async def unpack(self, value: Value) -> tuple[str, bytes]:
-        if not value.blob and len(value.data) == value.size:
+        if not value.blobs and len(value.data) == value.size:
             return value.form, value.data
         if value.data and not 0 <= zstandard.frame_content_size(value.data) <= _PATCHED_BYTES:
             raise ValueError(f"a checkpoint under {self.prefix!r} is corrupt: delete its thread")
         if not value.blob:
-            return value.form, zstandard.decompress(value.data)
+            ends = zstandard.decompress(value.data)
+            middle = [(await self.client.blobs.get(one))[_HEAD:] for one in value.pieces]
+            return value.form, b"".join([ends[:_HEAD], *middle, ends[_HEAD:]])
         data = await self.client.blobs.get(value.blob)
         self._remember(value.blob, data)
         if value.data:
