@@ -136,7 +136,7 @@ def _is_generated(path: Path) -> bool:
 
 def _lines(path: Path) -> list[str]:
     lines = read_text(path).splitlines() if path.is_file() else []
-    return [one for one in lines if one.strip() and not one.startswith("#")]
+    return [os.fsdecode(one.encode()) for one in lines if one.strip() and not one.startswith("#")]
 
 
 def _below(prefix: str, line: str) -> str:

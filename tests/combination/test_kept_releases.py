@@ -2,6 +2,8 @@
 fit, for workers that pin them. These need the strict rules and workers of their own,
 so they are not a part of the catalog."""
 
+from itertools import product
+
 import pytest
 
 from agentnode import minutes
@@ -58,6 +60,25 @@ def cases():
 @pytest.mark.parametrize("case", list(cases()))
 @pytest.mark.parametrize("pins", [False, True], ids=["kept", "pinned"])
 async def test_runs_stay_on_their_release(case, pins, monkeypatch):
+    monkeypatch.setitem(EVENTS, "deploy", FittingEdit if pins else Edit)
+    await judge_with_releases(case, monkeypatch, pins=pins)
+
+
+def other_events():
+    for origin, event in product(ORIGINS, EVENTS):
+        names = [*dict.fromkeys([origin, "children", "strict", event])]
+        if event != "deploy" and is_possible([*names, *ORIGINS[origin].brings]):
+            is_quick = (origin, event) == ("node", "restore")
+            marks = [pytest.mark.slow] + [pytest.mark.long] * (not is_quick)
+            yield pytest.param("+".join(names), marks=marks)
+
+
+@pytest.mark.parametrize("case", list(other_events()))
+async def test_pinned_runs_obey_the_laws_in_other_events(case, monkeypatch):
+    await judge_with_releases(case, monkeypatch, pins=True)
+
+
+async def judge_with_releases(case, monkeypatch, *, pins):
     keeper = Keeper(None)
 
     def start_workers(trial, program):
@@ -65,7 +86,6 @@ async def test_runs_stay_on_their_release(case, pins, monkeypatch):
         options = {"slots": 250, "name": program.release, "lease_ttl_ms": minutes(10)}
         return keeper.work(program.agent, own, **options)
 
-    monkeypatch.setitem(EVENTS, "deploy", FittingEdit if pins else Edit)
     monkeypatch.setattr(Trial, "start_workers", start_workers)
     monkeypatch.setattr("agentnode.releases.store._POLL_S", 600)  # a trial takes hours
     with keeper.patch:

@@ -12,7 +12,9 @@ from agentnode.releases.own import OwnRelease
 from agentnode.runners.in_process import in_task
 from coord.client.diagnosis.releases import PREFIX
 from coord.core.invariants import check_state
+from coord.core.machine import Machine
 from coord.testing import workers
+from tests.support.core_rows import read_rows
 
 KEY = "a key for tests only"
 
@@ -113,7 +115,11 @@ class Site:
 
     async def wait(self, seconds=5):
         await self.cluster.advance(seconds)
-        check_state(self.cluster._server.state_machine.state)
+        machine = self.cluster._server.state_machine.machine
+        check_state(machine.state)
+        if self.pins:
+            restored = Machine.from_rows(read_rows(machine), machine.state.limits)
+            assert _pins_in(restored.state) == _pins_in(machine.state)
 
     async def start(self, kind="reply", **options):
         task = await self.client.tasks.submit("default", b"", type=kind, **options)
@@ -133,3 +139,9 @@ class Site:
 
     async def stored(self):
         return {one.name.removeprefix(PREFIX) for one in await self.client.blobs.list(PREFIX)}
+
+
+def _pins_in(state):
+    releases = state.task_tables.releases
+    tasks = {serial: one.pin for serial, one in state.tasks.items()}
+    return tasks, dict(releases.workflows.items()), releases.needed
