@@ -17,6 +17,7 @@ EXEMPT = {
     "agentnode.replay.default.program": "hashes a module that Python has loaded",
     "agentnode.worker.load.meter": "/proc and /sys",
     "agentnode.worker.subprocesses": "/proc",
+    "agentnode.workspace.open_files": "/proc",
     "agentnode.workspace.relocating": "files of a workspace, byte for byte",
     "agentnode.workspace.stored_secrets": "files of a workspace, byte for byte",
     "chaos.about": "/proc",
