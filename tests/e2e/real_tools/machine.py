@@ -22,7 +22,8 @@ from tests.support.waiting import eventually
 USER_ID = os.getuid() or 65534
 _KEEPER_IS_READY = "leases are renewed by a separate process"
 _TOOLS = [str(ROOT / ".venv" / one) for one in ("tools/bin", "node/bin", "bin")]
-_PATH = os.pathsep.join([*_TOOLS, f"{sys.base_prefix}/bin", *os.get_exec_path()])
+# uv should prefer the system's Python, because its standard library is compiled to bytecode.
+_PATH = os.pathsep.join([*_TOOLS, os.defpath, f"{sys.base_prefix}/bin", *os.get_exec_path()])
 
 
 def missing_requirement() -> str | None:

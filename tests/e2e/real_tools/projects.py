@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import shlex
 import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -59,8 +61,12 @@ PLUGGY = Project(
     add_dependency="uv add --frozen six; uv pip install -e .",
     serve=f".venv/bin/python -uc '{_PYTHON_SERVER}'",
 )
-# pluggy's .gitignore lists env/, and not .venv/.
-_UV_INSTALL = "uv venv --allow-existing env; uv pip install --python env/bin/python -e . pytest"
+# pluggy's .gitignore lists env/, and not .venv/. An isolated build would take seconds per restore.
+_UV_INSTALL = f"""
+uv venv --allow-existing env
+export PYTHONPATH={shlex.quote(str(DOWNLOADS / "build-tools"))}
+uv pip install --python env/bin/python --no-build-isolation -e . pytest
+"""
 PLUGGY_WITH_SETUP = replace(
     PLUGGY,
     use_exec=True,
@@ -97,10 +103,8 @@ def script(project: Project) -> dict[str, str]:
             until grep -q idle server.log; do kill -0 $!; sleep 0.05; done
             curl -sS "http://127.0.0.1:$(head -n 1 server.log)/LICENSE" | cmp - LICENSE
         """,
-        # With this threshold of loose objects, the commit starts a repack in the background.
-        "generate": """
-            git config maintenance.geometric-repack.auto 100
-            mkdir cases; for n in $(seq 800); do echo "case $n" > cases/$n; done
+        "generate": f"""
+            mkdir cases; for n in $(seq 200) {_repack_triggers()}; do echo $n > cases/$n; done
             git add cases; git commit -qm 'Add cases'
         """,
         FAILING_STEP: f"echo '(1 +' >> {source}; {project.test}",
@@ -115,6 +119,13 @@ def script(project: Project) -> dict[str, str]:
             git push origin {BRANCH}
         """,
     }
+
+
+def _repack_triggers() -> str:
+    """Return the contents of files whose commit makes git repack, with its default settings. Git
+    estimates the number of loose objects from those whose IDs begin with 17."""
+    blobs = {n: f"blob 6\0{n}\n".encode() for n in range(10_000, 20_000)}
+    return " ".join(str(n) for n, blob in blobs.items() if hashlib.sha1(blob).digest()[0] == 0x17)
 
 
 def git(folder: Path, *arguments: str, stdin: str = "") -> str:
