@@ -30,7 +30,7 @@ async def pinned_notice(explaining: Awaitable[TaskExplanation | WorkflowExplanat
     """Return the note for the retry of a run whose explanation advises a move, or ""."""
     with suppress(CoordError):
         if moves := _MOVE.findall((await explaining).summary):
-            return f"A pinned run is retried on its release. A fix in the code needs {moves[-1]}."
+            return f"A pinned run is retried on its release. A fix in newer code needs {moves[-1]}."
     return ""
 
 

@@ -21,6 +21,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.parking import has_changed, is_foreign
 from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.releases import ANY_RELEASE
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import READY, TaskState
 from coord.core.workflows.data.conditions import doubts_about
@@ -139,9 +140,9 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
     pin = state.task_tables.releases.workflows.get(workflow.serial)
-    if pin and pin.types and not pin.target and has_failed(flow_tables(state), workflow):
-        move = f"coord deployment move {pin.release} NEW --workflow ID"
-        text += f"; it is pinned to its release, so a fix in the code needs `{move}`"
+    if pin and pin.types and pin.target != ANY_RELEASE and has_failed(flow_tables(state), workflow):
+        move = f"coord deployment move {pin.target or pin.release} NEW --workflow ID"
+        text += f"; it is pinned to its release, so a fix in newer code needs `{move}`"
     advice = _advice(state, workflow)
     return f"{text}. {advice}." if advice else f"{text}."
 

@@ -200,7 +200,10 @@ class Releases:
         is_bound = task.is_bound
         if is_child and not (is_bound or problem):
             # Releases have no order. If two overlap, the holder's may be the older one.
-            has_overlapped = task.lease.session_id < task.serial and not task.journal_size
+            # A node may be created long after its release has gone, so its workflow's age counts.
+            created = task.serial if task.flow is None else task.flow.workflow
+            is_known = task.flow is None or created in self.workflows
+            has_overlapped = is_known and task.lease.session_id < created and not task.journal_size
             is_bound = has_overlapped or self.worker_of(namespace, task.release) > 0
         if not problem and returned.startswith(UNUSABLE_REASON) and not task.is_behind:
             problem = returned.removeprefix(UNUSABLE_REASON)

@@ -254,6 +254,22 @@ async def test_a_failed_workflow_gets_a_fix_only_by_a_move(site):
     assert await run.result() == ["a", "b", "b"]
 
 
+async def test_a_workflow_that_fails_again_after_a_move_needs_another(site):
+    old = await site.deploy(shop("a"))
+    run = await flows.flow.start()
+    await site.client.deployments.move(old, new := await site.deploy(shop("b", is_broken=True)))
+    await site.wait(30)
+    assert f"move {new} NEW" in await site.run(f"coord workflow explain {run.workflow_id}")
+
+
+async def test_without_pinning_the_later_nodes_of_a_workflow_get_the_new_code(site):
+    await site.deploy(shop("a"), pins=False)
+    run = await flows.flow.start()
+    await site.wait(1)
+    await site.deploy(shop("b"), pins=False)
+    assert await run.result() == ["a", "b", "b"]
+
+
 async def test_a_retired_release_parks_its_runs_until_they_are_moved(site):
     old = await site.deploy(shop("a"))
     task = await site.start()
