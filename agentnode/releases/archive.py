@@ -7,7 +7,7 @@
 A pinned release has format 2, whose third part is a nonce and an AES-GCM ciphertext.
 
 A worker parses only the list before it has verified a signature. There are no times, owners or
-links, so equal applications have equal names."""
+links, so equal applications have equal names. A pinned one must also be in the same folder."""
 
 from __future__ import annotations
 
@@ -49,7 +49,8 @@ class UnusableError(Exception):
 class Manifest:
     """`entry` is a `MODULE[:NAME]`, and `modules` are imported before it. `files` has the size of
     each file, and `digest` covers their contents. The `isolated` types have `process=True`.
-    Only format 2 has `roots`, the folders from which Python imports, and `executable` files."""
+    Only format 2 has `roots`, the folders from which Python imports, `executable` files, and
+    `origins`, the absolute paths that its outermost folders had."""
 
     entry: str
     modules: list[str]
@@ -63,6 +64,7 @@ class Manifest:
     format: int = KEPT_FORMAT
     roots: list[str] = field(default_factory=list)
     executable: list[str] = field(default_factory=list)
+    origins: dict[str, str] = field(default_factory=dict)
 
     @property
     def is_pinned(self) -> bool:
@@ -72,7 +74,7 @@ class Manifest:
     def encoded(self) -> bytes:
         fields = asdict(self)
         if not self.is_pinned:
-            del fields["roots"], fields["executable"]
+            del fields["roots"], fields["executable"], fields["origins"]
         return json.dumps(fields, sort_keys=True).encode()
 
     @cached_property
@@ -136,8 +138,13 @@ class Archive:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(data)
             is_script = not self.manifest.is_pinned and data.startswith(b"#!")
-            path.chmod(0o500 if is_script or name in self.manifest.executable else 0o400)
+            protect(path, is_executable=is_script or name in self.manifest.executable)
             start += size
+
+
+def protect(path: Path, *, is_executable: bool) -> None:
+    """Make a path read-only. Modes do not restrain root, so its copies can have the usual ones."""
+    path.chmod((0o555 if is_executable else 0o444) | (0o200 if os.geteuid() == 0 else 0))
 
 
 def python_version() -> str:

@@ -7,11 +7,13 @@ import errno
 import filecmp
 import json
 import os
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
+from itertools import pairwise
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -22,9 +24,11 @@ from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.process import ERROR, PLAN, SOURCE
 from agentnode.releases.source import is_installed
+from agentnode.replay.lease_paths import original_folders, outcome_filters, portable
 from agentnode.runners import process_main
 from agentnode.runners.loading import load_registry
 
+_JSON_PATH: Final = re.compile(rb'(?<!\\)"/(?:[^"\\]|\\u)*"')
 _WRITES: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 # How many of the first arguments of each audit event are paths that it may change.
 _CHANGED: Final = {"os.rename": 2} | dict.fromkeys(
@@ -81,6 +85,7 @@ def _warn_of_newer_files(copies: dict[str, str], event: str, arguments: tuple[An
     """An audit hook. `copies` maps today's paths to the release's files, until they are checked."""
     if event == "subprocess.Popen":
         words = [word for one in _paths_in(arguments[1]) for word in (one, *one.split())]
+        words += [f"{one.replace('.', '/')}.py" for flag, one in pairwise(words) if flag == "-m"]
         paths = [os.path.join(os.fsdecode(arguments[2] or ""), one) for one in words]
     elif event == "open" and not arguments[2] & os.O_WRONLY:
         paths = _paths_in(arguments[:1])
@@ -105,10 +110,30 @@ def _paths_in(values: Sequence[Any]) -> list[str]:
     ]
 
 
+def _translate_paths(folder: Path, origins: dict[str, str], files: Sequence[str]) -> None:
+    """Have replay treat the paths of a release as equal, wherever it has been unpacked."""
+    unpacked = re.escape(f"{folder.parent}/") + "coord-tmp-[0-9a-f]+/"
+    for inner, origin in sorted(origins.items(), reverse=True):
+        original_folders[re.compile(unpacked + re.escape(str(Path(SOURCE, inner))))] = origin
+    present = {portable(one): json.dumps(one).encode() for one in files}
+    # A result such as /app/README.md may just as well name a file in another container.
+    is_ambiguous = origins["."].count("/") == 1
+
+    def adjusted(found: re.Match[bytes]) -> bytes:
+        with suppress(ValueError):
+            if not ((path := json.loads(found[0])) in present and is_ambiguous):
+                return present.get(portable(path), found[0])
+        return found[0]
+
+    outcome_filters.append(lambda one: _JSON_PATH.sub(adjusted, one) if one[:1] in b'"[{' else one)
+
+
 def _load(folder_name: str) -> Registry:
     folder = Path(folder_name)
     plan = json.loads((folder / PLAN).read_text(encoding="utf-8"))
     roots = [folder / SOURCE / one for one in plan["roots"]]
+    if plan["origins"]:
+        _translate_paths(folder, plan["origins"], [*plan["copies"].values()])
     sys.path[:0] = [*map(str, roots), str(Path.cwd())]
     sys.meta_path.insert(0, _WithoutNewerCode(folder / SOURCE, roots, [*map(Path, plan["newer"])]))
     sys.addaudithook(partial(_warn_of_newer_files, plan["copies"]))

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from agentnode.base.identity import release_keys
 from agentnode.base.logs import get_logger
@@ -121,8 +121,7 @@ def own_release(
         sorted({name for name, one in handlers if one is not None and one.process}),
     )
     if project is not None:
-        manifest = replace(
-            manifest, format=PINNED_FORMAT, roots=project.roots, executable=executable
-        )
+        layout: dict[str, Any] = {"roots": project.roots, "origins": project.origins}
+        manifest = replace(manifest, format=PINNED_FORMAT, executable=executable, **layout)
     archive, places = Archive(manifest, packed), source.places()
     return OwnRelease(archive, source.roots, places, paths=set(paths.values()), project=project)

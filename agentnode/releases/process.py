@@ -19,7 +19,7 @@ from agentnode.base.logs import get_logger
 from agentnode.base.outcome import Outcome
 from agentnode.errors import PermanentError
 from agentnode.handler.context import ContextServices
-from agentnode.releases.archive import Archive, Manifest, UnusableError
+from agentnode.releases.archive import Archive, Manifest, UnusableError, protect
 from agentnode.releases.own import OwnRelease
 from agentnode.releases.source import is_library_root
 from agentnode.runners.process_client import HandlerProcess
@@ -110,12 +110,13 @@ class ReleaseProcess:
         for inner, live in counterparts:
             self._link(source / inner, live, newer, with_code=manifest.is_pinned)
         for inner_folder, _, _ in os.walk(source):
-            Path(inner_folder).chmod(0o500)
+            protect(Path(inner_folder), is_executable=True)
         plan = {
             "entry": manifest.entry,
             "modules": manifest.modules,
             "newer": [str(one.resolve()) for one in self._own.places],
             "roots": manifest.import_roots,
+            "origins": manifest.origins,
             "copies": {str(counterparts[0][1] / one): str(source / one) for one in kept},
         }
         (folder / PLAN).write_text(json.dumps(plan), encoding="utf-8")
@@ -138,4 +139,8 @@ class ReleaseProcess:
                 self._link(place, one, newer, with_code=with_code)
             elif not (is_shared or is_code or os.path.lexists(place)):
                 copy.mkdir(parents=True, exist_ok=True)
-                place.symlink_to(one)
+                # A link to one of the application's files must lead to the release's copy.
+                target, project = Path(os.path.realpath(one)), self._own.project
+                kept = os.path.normpath(copy / os.path.relpath(target, live))
+                is_own = with_code and project and target.is_relative_to(project.top)
+                place.symlink_to(kept if is_own and os.path.exists(kept) else one)

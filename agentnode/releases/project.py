@@ -21,7 +21,10 @@ _SNIFFED_BYTES: Final = 1 << 20
 _GIT_TIMEOUT_S: Final = 60
 _SECRET: Final = re.compile(
     r"(.*\.)?env(rc)?(?<!^env)|\.env[-_.].*|\.(netrc|npmrc|pypirc|pgpass|ssh|aws|kube|docker|gnupg)"
-    r"|.*\.(key|p12|pfx|jks|keystore|ppk)|client_secret.*\.json"
+    r"|.*\.(key|token|p12|pfx|jks|keystore|ppk|(env|tfstate)(~|\.bak|\.backup|\.old)?)"
+    r"|((api|access|auth|db|private|secret)[-_]?)?(key|token|password)(\.txt)?"
+    r"|client_secret.*\.json|\.htpasswd|\.dev\.vars|kubeconfig"
+    r"|\.\..*"  # Kubernetes keeps the files of a mounted Secret in such a folder
     r"|(?!.*\.(py|sh|js|ts|sql)$)(.*[-_.])?((secret|credential)s?(\..*)?|(key|token)s?\.\w+)",
     re.IGNORECASE,
 )
@@ -41,12 +44,14 @@ class Project:
         self.left_out: dict[str, str] = {}
         roots = [one.resolve() for one in source.roots]
         self.top, self._tracked = _locate(roots[0], next(iter(source.files)))
-        self._excluded = Ignore(_lines(self.top / IGNORE_FILE))
+        self._exclusions: list[str] = []
+        self._excluded = Ignore(())
         self._docker = Ignore([*_docker_patterns(self.top)])
         if self.top.name:  # never the whole file system
             self._walk(self.top, "", [])
         self._tracked = None
         self.roots: list[str] = []
+        self.origins = {".": str(self.top)}
         for given, root in zip(source.roots, roots, strict=True):
             is_inside = (
                 self.top.name and root.is_relative_to(self.top) and not is_library_root(root)
@@ -55,6 +60,8 @@ class Project:
                 root.relative_to(self.top) if is_inside else Path(f".imported/{len(self.roots)}")
             )
             self.roots.append(place.as_posix())
+            if not is_inside:
+                self.origins[place.as_posix()] = str(root)
             names = [name for name, path in source.files.items() if path == given / name]
             for package in () if is_inside else {one.split("/")[0] for one in names if "/" in one}:
                 self._walk(root / package, f"{place}/{package}/", [])
@@ -66,6 +73,9 @@ class Project:
     def _walk(self, folder: Path, prefix: str, patterns: Sequence[str]) -> None:
         if self._tracked is None:
             patterns = [*patterns, *(_below(prefix, one) for one in _lines(folder / ".gitignore"))]
+        if lines := _lines(folder / IGNORE_FILE):
+            self._exclusions += [_below(prefix, one) for one in lines]
+            self._excluded = Ignore(self._exclusions)
         ignored = Ignore(patterns)
         for path in sorted(folder.iterdir()):
             name = prefix + path.name
@@ -140,7 +150,7 @@ def _lines(path: Path) -> list[str]:
 
 
 def _below(prefix: str, line: str) -> str:
-    """Return a line of the .gitignore in the folder `prefix` as a pattern for the whole project."""
+    """Return a line of an ignore file in the folder `prefix` as a pattern for the whole project."""
     pattern = line.removeprefix("!")
     anywhere = "" if "/" in pattern.rstrip("/ ") else "**/"
     return f"{'!' * (pattern != line)}/{glob.escape(prefix)}{anywhere}{pattern}"

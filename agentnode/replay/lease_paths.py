@@ -26,7 +26,9 @@ from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 STABLE_PATHS_LEVEL: Final = 12
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
-MARK: Final = "coord-ws-"
+PREFIX: Final = "coord-"  # of every directory that `portable` replaces
+PREFIX_BYTES: Final = PREFIX.encode()
+MARK: Final = PREFIX + "ws-"
 MARK_BYTES: Final = MARK.encode()
 NAME: Final = re.compile(MARK + r"([0-9a-f]{24})([0-9a-f]{3})([0-9a-f]{4})")
 _ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")
@@ -39,6 +41,11 @@ _PLAIN: Final = re.compile(r"""[^\\'"]+""")  # together with ASCII, neither JSON
 
 _Replacement = Callable[[re.Match[str]], str | None]
 """Returns the path that replaces a match and the base before it."""
+
+original_folders: Final[dict[re.Pattern[str], str]] = {}
+"""In the process of a pinned release: its unpacked folders, and where they were when it ran."""
+outcome_filters: Final[list[Callable[[bytes], bytes]]] = []
+"""In such a process: what puts the present paths of its files into a recorded outcome."""
 
 
 def _report(path: PosixPath) -> None:
@@ -112,6 +119,8 @@ class Directories:
 
     def load(self, entries: Sequence[JournalEntry]) -> list[JournalEntry]:
         """Read the journal, and return it with this execution's paths in its JSON outcomes."""
+        for adjust in outcome_filters:
+            entries = [one._replace(outcome=adjust(one.outcome)) for one in entries]
         tokens = {one.fencing_token for one in entries}
         self._tokens |= tokens
         for entry in [one for one in entries if one.key.startswith(_RECORD_KEY)]:
@@ -198,12 +207,17 @@ def is_workspace_path(value: object) -> bool:
 
 def portable(text: str) -> str:
     """Return a text in the form that identifies a call, which is the same under every lease."""
+    for pattern, folder in original_folders.items():
+        is_json = text.startswith(('"', "[", "{"))
+        text = (json.dumps(folder)[1:-1] if is_json else folder).join(pattern.split(text))
     return _replace(text, NAME, lambda _: _STAND_IN) if MARK in text else text
 
 
 def portable_bytes(data: bytes) -> bytes:
     """Do the same for an encoded value."""
-    return portable(data.decode("latin-1")).encode("latin-1") if MARK_BYTES in data else data
+    if PREFIX_BYTES not in data:
+        return data
+    return portable(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
 
 
 def moved(text: str, roots: Sequence[PurePath]) -> str:

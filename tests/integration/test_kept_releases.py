@@ -235,3 +235,56 @@ def test_a_script_that_serves_on_the_embedded_store(tmp_path, option):
         return subprocess.check_output(command, cwd=folder, env=env, text=True, timeout=60).strip()
 
     assert script("second", script("first")) == "first"
+
+
+PATHS_APP = """
+import subprocess, sys
+from pathlib import Path
+
+from agentnode import Agent, Context
+
+agent = Agent(strict=True)
+HERE = Path(__file__).parent
+
+
+def read(path) -> str:
+    return Path(path).read_text()
+
+
+def output(command) -> str:
+    return subprocess.check_output(command, shell=isinstance(command, str), text=True)
+
+
+@agent.task()
+async def reply(ctx: Context) -> list[str]:
+    found = []
+    for signal in "first", "second":
+        found.append(await ctx.step(read, HERE / "link.txt"))
+        found.append(await ctx.step(output, f"cat {HERE}/prompts/reply.txt"))
+        found.append((await ctx.exec(["cat", f"{HERE}/prompts/reply.txt"])).stdout)
+        path = await ctx.step(str, HERE / "prompts/reply.txt")
+        await ctx.wait(signal)
+        found.append(await ctx.step(read, path))
+    await ctx.step(output, [sys.executable, "-m", "shop.lazy"])
+    return found
+"""
+
+
+async def test_a_pinned_run_passes_the_paths_of_its_files_to_steps(client, tmp_path):
+    def deploy(name):
+        folder = write_app(tmp_path / "josé", name)
+        (folder / "app.py").write_text(PATHS_APP)
+        (folder / "link.txt").symlink_to("prompts/reply.txt")
+        env = environment(tmp_path, COORD_ENDPOINTS=",".join(client.endpoints))
+        return agent(folder, "run", "app.py", "--pin-releases", env=env)
+
+    task_id = (await client.tasks.submit("default", b"", type="reply")).task_id
+    for name in "first", "second", "third":
+        async with deploy(name) as worker:
+            task = await reaches(client, task_id, lambda t: t.waits_for or t.parked or t.finished)
+        assert not task.parked
+        if task.waits_for:
+            await client.tasks.signal(task_id, name)
+    assert json.loads(task.result) == ["first"] * 8
+    assert "reads today's file" in worker.log
+    assert "shop/lazy.py" in worker.log

@@ -161,10 +161,14 @@ PRIVATE = {
     "rates/today.csv": "",
     "config/local.yaml": "",
     "out/deep/report.txt": "",
+    "config/limits.yaml": "",
+    "mounted/..2027_01_01/openai": "",
+    **dict.fromkeys(["worker.token", "api_key", "db_password", "prod.env.bak", "a.tfstate"], ""),
 }
 IGNORES = {
     ".coordignore": "\ufeff# live\r\nrates/\r\n",
     ".gitignore": "/out\n*.yaml\nkept_helper.py",
+    "config/.coordignore": "/limits.yaml\npay.sh",
     "config/.gitignore": "!*.yaml\nlocal.*",
 }
 
@@ -195,6 +199,7 @@ def test_a_pinned_release_has_the_project_without_secrets_and_data(release_in, t
         out := tmp_path / "out"
     )
     assert [one for one in files if os.access(out / one, os.X_OK)] == ["bin/pay.sh"]
+    assert (out / "bin/pay.sh").stat().st_mode & 0o777 == (0o555 if os.geteuid() else 0o755)
     assert (out / "kept_app.py").read_text() == APP
 
 
