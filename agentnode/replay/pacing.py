@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from typing import Any, Final
 
 from agentnode.replay import timeouts
@@ -12,6 +12,13 @@ from agentnode.replay.branches import Branch
 
 _SLICE_S: Final = 0.01  # of CPU time
 _FREE_CALLS: Final = 4  # a short replay never pauses
+_LONG_JOURNAL: Final = 200
+
+
+async def pause_loading(entries: Sized) -> None:
+    """Yield to the event loop between two passes over a long journal."""
+    if len(entries) >= _LONG_JOURNAL:
+        await asyncio.sleep(0)
 
 
 class Pacer:

@@ -307,7 +307,8 @@ class Reader:
         met: dict[int, object] = {}
 
         def expand(value: Any) -> list[Any]:
-            tag, parts_of = _imaging(type(value))
+            kind: type = type(value)
+            tag, parts_of = _imaging(kind)
             if parts_of is _attributes_of and id(value) in met:
                 raise TypeError("an image would repeat a shared object, however large it is")
             met[id(value)] = value

@@ -37,6 +37,7 @@ from agentnode.replay.strict.data import (
     filled_by,
     within,
 )
+from agentnode.replay.strict.lists import RecentLists
 from agentnode.replay.strict.records import SLEEP
 
 _ADAPTERS: Final = "coord.integrations."
@@ -157,6 +158,7 @@ class Identities:
     def free(self) -> None:
         """Free what the run's calls have referred to."""
         self._callees.clear()
+        self.application.lists = RecentLists()
 
     def _check_generated(self, model: Any) -> None:
         for name, factory in factories.generated_fields(model, self.application.package):

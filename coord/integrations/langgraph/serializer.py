@@ -89,7 +89,7 @@ class SafeSerializer(jsonplus.JsonPlusSerializer):
         if (known := _messages.get(id(message))) is None:
             weakref.finalize(message, _messages.pop, id(message), None)
         if known is None or known[0] != fields:
-            known = _messages[id(message)] = fields, SafeSerializer.dumps_typed(self, message)[1]
+            known = _messages[id(message)] = fields, super().dumps_typed(message)[1]
         return known[1]
 
     def loads_typed(self, data: tuple[str, bytes]) -> Any:
@@ -142,7 +142,8 @@ class DeclaredSerializer(SafeSerializer):
 
 
 def _is_message(kind: type) -> bool:
-    return kind.__module__.startswith("langchain_core.messages.") and issubclass(kind, BaseModel)
+    is_safe = _name_of(kind) in SAFE_MSGPACK_TYPES  # so it needs no check
+    return is_safe and kind.__module__.startswith("langchain_core.messages.")
 
 
 def _check_arguments(kind: Any, call: _Call) -> None:

@@ -15,6 +15,7 @@ from agentnode.base.ports import JournalEntry
 from agentnode.base.services import ContextServices
 from agentnode.errors import ReplayError
 from agentnode.replay.history import History
+from agentnode.replay.pacing import pause_loading
 from agentnode.replay.run import Run
 from agentnode.replay.slots import Slot
 from agentnode.replay.strict.answers import Answers
@@ -82,9 +83,11 @@ class RunState(Run):
                 " upgrade every node, then run `coord cluster level raise`"
             )
         if claim.handover is not None:
+            await pause_loading(entries)
             self.gate.past = Past(entries, self.history, claim.handover, self.source)
             self._counts = Counts(self.history)
             self._has_calls = any(self.gate.past.records.values())
+            await pause_loading(entries)
 
     def reject(self, text: str, site: str = "") -> NoReturn:
         """End the task with a ReplayError, even if the handler catches it."""
