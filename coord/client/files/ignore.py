@@ -8,13 +8,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final
 
-import pathspec
-import regex
-
 from coord.client.files import git
 from coord.client.files.errors import FilesError
 
-_SYNTAX: Final = "gitwildmatch" if pathspec.__version__.startswith("0.") else "gitignore"
 _TIMEOUT_S: Final = 5
 
 
@@ -25,8 +21,10 @@ class Ignore:
         self._lines = [_trimmed(line) for text in patterns for line in text.split("\n")]
 
     @cached_property
-    def _expressions(self) -> list[regex.Pattern[str]]:
+    def _expressions(self) -> list[Any]:
         """One for names and one for paths. Compiling is slow, so it is left to a scan's thread."""
+        import regex  # slow to import, and most processes have no workspace
+
         names: list[str] = []
         paths: list[str] = []
         for number, line in reversed([*enumerate(self._lines)]):
@@ -66,12 +64,16 @@ def _translate(pattern: str) -> str:
 
     pathspec also matches everything below a match, so `!src` would include `src/a.log` again. To
     prevent that, patterns and paths get a last component that no file can have: NUL and a kind."""
+    import pathspec
+    import regex
+
     parts = [part for part in pattern.split("/") if part not in ("", ".")]
     if parts[-1:] == ["**"]:  # everything inside, but not the directory itself
         parts.append("*")
     glob = "/".join(["", *parts, "\0d" if pattern.endswith("/") else "\0?"])
+    is_old = pathspec.__version__.startswith("0.")
+    syntax: Any = pathspec.lookup_pattern("gitwildmatch" if is_old else "gitignore")
     # Classes such as [:digit:] are hidden from pathspec, which does not know them.
-    syntax: Any = pathspec.lookup_pattern(_SYNTAX)
     text, _ = syntax.pattern_to_regex(re.sub(r"\[:(\w+):\]", "\0\\1\0", glob))
     text = re.sub("\0(\\w+)\0", r"[:\1:]", text)
     text = re.sub(r"\[\^(?!/)", "(?!/)[^", text)  # A negated set never matches a slash.
