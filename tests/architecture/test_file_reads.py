@@ -39,6 +39,7 @@ EXEMPT = {
     "coord.storage.backup.directory": "backups, which are binary and streamed",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
+    "coord.client.files.scanning": "/proc",
     "coord.common.cron": "the zone files of the tzdata package",
     "coord.demo": "the standard library, and its own report",
     "coord.integrations.dask.plugin": "the error message of its own worker",
