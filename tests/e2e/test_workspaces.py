@@ -84,12 +84,13 @@ async def test_no_directory_is_left_after_a_kill_and_a_graceful_stop(tmp_path):
         await start_writing(client, tmp_path)
         await workers.kill(name)
         (leftover,) = disk.iterdir()
+        (unrecorded := leftover / "files/unrecorded").touch()
 
         (tmp_path / "worker-1.waits").unlink()
         workers.start(name)
         await until((tmp_path / "worker-1.waits").exists)
-        await until(lambda: not leftover.exists())
-        assert len(list(disk.iterdir())) == 1
+        assert not unrecorded.exists()
+        await until(lambda: list(disk.iterdir()) == [leftover])  # the run keeps its path
 
         workers.terminate(name)  # the step outlasts the drain timeout
         await until(lambda: workers.exit_code(name) is not None)
