@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import re
 import sys
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
@@ -36,6 +37,17 @@ def ignored(patterns: Patterns, *, has_setup: bool) -> list[str]:
     return [each for one in patterns for each in ([one] if isinstance(one, str) else defaults)]
 
 
+def keeping_packages(lines: Sequence[str], stored: Iterable[str]) -> list[str]:
+    """Add the patterns that store dependencies whole or not at all. A project's `dist/` or `build/`
+    is not meant for its packages, and a folder that is among the `stored` paths stays stored."""
+    folders = [one.rpartition(_PLATFORM_MARK)[0] for one in stored if _PLATFORM_MARK in one]
+    names = (*_FOLDERS, "site-packages")
+    lines = "\n".join(lines).splitlines()
+    meant = [one for one in lines if any(name in one for name in (*names, *_CACHES))]
+    kept = ["!/" + re.sub(r"([*?[\\])", r"\\\1", one) for one in sorted(folders)]
+    return [*lines, *(f"!**/{one}/**" for one in names), *meant, *kept]
+
+
 def folders_in(paths: Iterable[str]) -> list[str]:
     """Return the paths that are folders of dependencies."""
     return sorted(one for one in paths if os.path.basename(one) in _FOLDERS)
@@ -53,6 +65,7 @@ def installed(root: Path, skipped: Collection[str]) -> set[object]:
                         found.add((one, one.lstat().st_mtime_ns))
                     elif not one.name.startswith((".", "__")):
                         found.add(one)
+                found.add(folder)
     return found
 
 
@@ -73,8 +86,10 @@ def foreign_marks(root: Path, paths: Iterable[str]) -> dict[str, str]:
     found = {}
     for path in sorted(one for one in paths if _PLATFORM_MARK in one):
         folder, _, needed = path.rpartition(_PLATFORM_MARK)
+        if not os.path.lexists(root / folder / "bin/python"):  # a step has emptied the folder
+            needed = needed.removesuffix(_WITH_PYTHON)
         if _platform(root / folder) not in (needed, needed + _WITH_PYTHON):
-            needed = needed.replace(_WITH_PYTHON, " with the Python that its bin/python links to")
+            needed = needed.replace(_WITH_PYTHON, " with the Python that its pyvenv.cfg names")
             found[path] = (
                 f"{folder!r} in the workspace needs a worker on {needed}. Start such a worker, or"
                 " use --keep to continue with dependencies that may not run"
@@ -85,4 +100,8 @@ def foreign_marks(root: Path, paths: Iterable[str]) -> dict[str, str]:
 def _platform(folder: Path) -> str:
     """An environment that was made in a container may have no interpreter on any worker."""
     name = "-".join(filter(None, [sys.platform, platform.machine(), platform.libc_ver()[0]]))
-    return name + (_WITH_PYTHON if os.path.exists(folder / "bin/python") else "")
+    python = Path(os.path.realpath(folder / "bin/python"))
+    has_other_version = (
+        re.fullmatch(r"python3\.\d+", python.name) and not (folder / "lib" / python.name).exists()
+    )
+    return name + (_WITH_PYTHON if os.path.exists(python) and not has_other_version else "")

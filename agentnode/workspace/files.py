@@ -243,6 +243,8 @@ class Files:
             return  # the lock is fair, so they are recorded before the next try
         run = self._run
         await self._hide_unused()
+        for workspace in step.opened:  # first, so that no move discards the `setup` of another
+            await workspace.occupy()
         for workspace in step.opened:
             if not any(one.is_active for one in self._steps.values() if workspace in one.opened):
                 is_alone = run.is_sequential()

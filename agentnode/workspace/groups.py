@@ -22,6 +22,10 @@ _INSEPARABLE: Final = (
     " steps that ran at the same time. All of these steps are repeated. To retry one of"
     " them alone, run them one after another or as children"
 )
+_IN_BACKGROUND: Final = (
+    "the changes of {call} cannot be taken back, because they cannot be told from those of a"
+    " background process. The run continues from its recorded files"
+)
 
 
 class Ending(NamedTuple):
@@ -103,6 +107,13 @@ async def _record_failures(
     confirm: Callable[[], None],
 ) -> None:
     members, undone = [], set[str]()
+    retried = next((one for one in endings if one.is_retried and not one.is_model_call), None)
+    if (
+        retried is not None
+        and not explain(workspace, [*own], endings)
+        and await workspace.has_job(is_only_suspect=all(o.footprint.is_untouched for o in endings))
+    ):
+        raise ReplayAgainError(_IN_BACKGROUND.format(call=retried.call))
     shares = _Shares(workspace, own, endings) if len(endings) > 1 else None
     if not any(one.keeps_changes for one in endings):
         await workspace.switch(workspace.tree, own, keep=changes.keys() - own.keys())

@@ -126,14 +126,17 @@ class Home:
         """Return the relative paths of the files that are open for writing. This blocks."""
         return {one.path.removeprefix(f"{self.root}/") for one in self.users() if one.writes}
 
-    def logs(self, started_before: int) -> set[str]:
-        """Return the files that such processes have open only for writing. This blocks."""
-        found = [one for one in self.users() if one.writes and not one.reads]
-        others = {
-            one.pid: status_of(one.pid, or_ps=True) for one in found if one.pid != os.getpid()
-        }
+    def background(self, started_before: float) -> list[OpenFile]:
+        """Return the uses by other processes that have started before a time. This blocks."""
+        found = [one for one in self.users() if one.pid != os.getpid()]
+        others = {pid: status_of(pid, or_ps=True) for pid in {one.pid for one in found}}
         older = {pid for pid, one in others.items() if one and one.started < started_before}
-        return {one.path.removeprefix(f"{self.root}/") for one in found if one.pid in older}
+        return [one for one in found if one.pid in older]
+
+    def logs_in(self, uses: list[OpenFile]) -> set[str]:
+        """Return the relative paths of the files that are open only for writing."""
+        paths = [one.path for one in uses if one.writes and not one.reads]
+        return {one.removeprefix(f"{self.root}/") for one in paths}
 
     def hide(self) -> None:
         """Move the files away, so that another run can use the path. This blocks."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import itertools
+import math
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
@@ -13,12 +15,13 @@ from agentnode.base.outcome import ReplayAgainError
 from agentnode.base.work.trees import start_time
 from agentnode.errors import ReplayError, RetryLater
 from agentnode.replay.journal import insist
-from agentnode.replay.lease_paths import MARK_BYTES
+from agentnode.replay.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
 from agentnode.replay.run import Run
 from agentnode.workspace import dependencies
 from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.disk import limits
 from agentnode.workspace.home import Home
+from agentnode.workspace.open_files import OpenFile, pause_writers, takes_commands
 from agentnode.workspace.rebuilding import Builds, Setup
 from agentnode.workspace.recovery import (
     ConflictError,
@@ -58,6 +61,10 @@ _NOT_RELOCATED: Final = (
     "the workspace has a new path, but {paths} is binary and still has the old one. Store paths"
     " relative to the root"
 )
+_SET_UP_EARLIER: Final = (
+    "the workspace's setup failed twice, so it ran on the files for which the dependencies were"
+    " last installed. Anything else that it builds is from those files too"
+)
 _NOT_REBUILT: Final = (
     "{paths} in the workspace is ignored, so a resumed run would not have it. Rebuild it with"
     " ctx.workspace(setup=...), or store it by passing an `ignore` that does not cover it, and"
@@ -93,15 +100,17 @@ class Workspace:
         self.recovery = Recovery(run, name)
         self.blobs = TaskBlobs(run.services.client()._core, *run.held.key)
         self._run, self._numbers = run, numbers
-        self._patterns = dependencies.ignored(ignore, has_setup=False)
+        self._patterns: list[str] = []
         self._directory = Directory(self.root, self._patterns, limits())
         self._basis = self.recovery.basis
         self._is_recovered = self._needs_setup = self._is_restoring = False
         self._is_imported = self.recovery.is_imported or self.recovery.is_rebuilt
         self._earlier: Changes = {}  # what had changed in the background before the running steps
+        self._restless: set[str] = set()  # all paths that have changed in the background
         self._steps_began_s = 0.0
         self._misfit = ""  # why this worker cannot run the stored dependencies
         self.builds = Builds(run, self.root.name, self.recovery.trees, numbers)
+        self._update_patterns()
 
     @property
     def is_ready(self) -> bool:
@@ -131,17 +140,13 @@ class Workspace:
     # ---- between steps
 
     async def prepare(self) -> None:
-        """Make the directory show the recorded tree. No step may be changing it."""
+        """Make the occupied directory show the recorded tree. No step may be changing it."""
         if self._misfit:
             raise ConflictError(self._misfit)
         began_s, self._is_restoring = clock.now_s(), not self.is_ready
-        patterns = dependencies.ignored(self.ignore, has_setup=self.setup is not None)
-        if patterns != self._patterns:
-            self._patterns = patterns
-            self._directory.set_ignore(patterns)
-        await self.occupy()
         await self.check()
         await self.recover()
+        self._update_patterns()
         if restores := self._directory.tree.name != self.tree.name:
             await self._restore()
         if self._needs_setup and self.setup is not None and self.tree.entries:
@@ -153,6 +158,14 @@ class Workspace:
             await self._run.journal.write_in_order(item)
         self._needs_setup = self._is_restoring = False
         self._steps_began_s = time.monotonic()
+
+    def _update_patterns(self) -> None:
+        """Older workers would store only a part of the dependencies."""
+        is_shared = self._run.held.claim.feature_level < STABLE_PATHS_LEVEL
+        lines = dependencies.ignored(self.ignore, has_setup=is_shared or self.setup is not None)
+        if (patterns := dependencies.keeping_packages(lines, self.tree.entries)) != self._patterns:
+            self._patterns = patterns
+            self._directory.set_ignore(patterns)
 
     async def _restore(self) -> None:
         shown = self._directory.tree
@@ -174,11 +187,11 @@ class Workspace:
         if not self.home.is_shown:
             return
         is_suspect, self.is_suspect = self.is_suspect, False
-        earlier, self._earlier = self._earlier, await self._directory.scan()
+        self._earlier = await self._directory.scan()
         paths = set(self.changed(self._earlier))
         if paths and self.has_background and self.home.is_occupied:
-            paths = {one for one in paths if earlier.get(one, ...) != self._earlier[one]}
-            paths = paths - await off_loop(self.home.being_written) if is_suspect else set()
+            self._restless |= await off_loop(self.home.being_written) if is_suspect else paths
+            paths -= self._restless
         if paths and not self.home.is_private:
             await self.home.move()  # at a new path, only the handler can be the cause
         if paths:
@@ -192,16 +205,7 @@ class Workspace:
     async def _set_up(self, setup: Setup) -> None:
         """Keep the new files of `setup`, such as a generated module. Undo its other changes,
         because a person may have approved the files as they were."""
-        built = self.tree
-        try:
-            await self.builds.run(setup, self.root)
-        except Exception:
-            if self.builds.tree in ("", self.tree.name):
-                raise
-            built = await self.insist(partial(load_tree, self.blobs, self.builds.tree))
-            await self.switch(built)
-            await self.builds.run(setup, self.root)
-            await self.switch(self.tree)
+        built = await self._install(setup)
         if await off_loop(self.home.users):
             self.has_background = self.home.had_processes = True
         self._earlier, stored = {}, self.tree.entries
@@ -210,8 +214,27 @@ class Workspace:
             new = {p for p in changes if p not in stored and files.isdisjoint(parents_of(p))}
             if new:
                 await self.save(changes, [], only=new)
-            await self.switch(self.tree, keep=await off_loop(self.home.being_written))
+            of_servers = {one for one in changes if one.endswith(".pid")}
+            await self.switch(self.tree, keep=of_servers | await off_loop(self.home.being_written))
+            self.has_background |= bool(of_servers)
         await self.note_dependencies(built.name)
+
+    async def _install(self, setup: Setup) -> Tree:
+        """Run `setup`, and return the tree on which it has succeeded."""
+        for _ in range(2):  # a registry's brief failure is no reason to use older files
+            try:
+                await self.builds.run(setup, self.root)
+            except Exception:
+                if self.builds.tree in ("", self.tree.name):
+                    raise
+            else:
+                return self.tree
+        built = await self.insist(partial(load_tree, self.blobs, self.builds.tree))
+        await self.switch(built)
+        await self.builds.run(setup, self.root)
+        await self.switch(self.tree)
+        self._run.warn_once("setup", _SET_UP_EARLIER)
+        return built
 
     async def note_dependencies(self, tree: str) -> None:
         """If the ignored dependencies have changed, record that they are for this tree."""
@@ -236,7 +259,7 @@ class Workspace:
         return changes
 
     def _settled_scan(self) -> Awaitable[Changes]:
-        return self._directory.settled_scan(lambda: bool(self.home.users()))
+        return self._directory.settled_scan(lambda: any(one.is_git for one in self.home.users()))
 
     def _check_dependencies(self, changes: Changes) -> None:
         """Raise FilesError if a step has left dependencies that no restore would rebuild. The step
@@ -261,8 +284,29 @@ class Workspace:
         return {one for one in paths | await self._logs() if not git.is_inside(one)}
 
     async def _logs(self) -> set[str]:
-        find = partial(self.home.logs, start_time(self._steps_began_s))
-        return await off_loop(find) if self.has_background else set()
+        return self.home.logs_in(await self._background())
+
+    async def has_job(self, *, is_only_suspect: bool) -> bool:
+        """Return whether a process of an earlier step may be writing more than its log: it has done
+        so before, or nothing else explains a change."""
+        uses = await self._background()
+        if uses and self._restless - self.home.logs_in(uses):
+            return True
+        return is_only_suspect and not await off_loop(
+            lambda: all(takes_commands(o.pid) for o in uses)
+        )
+
+    async def _background(self, *, or_new: bool = False) -> list[OpenFile]:
+        """Return what the processes use that are older than the running steps."""
+        before = math.inf if or_new else start_time(self._steps_began_s)
+        return await off_loop(partial(self.home.background, before)) if self.has_background else []
+
+    async def _is_stable(self, changes: Changes) -> bool:
+        """A scan takes time, so it may have seen half of a transaction of a server's database."""
+        if not (uses := await self._background(or_new=True)):
+            return True
+        again = await self._directory.scan()
+        return self.home.logs_in(uses).issuperset(dict(again.items() ^ changes.items()))
 
     async def save(
         self,
@@ -279,15 +323,23 @@ class Workspace:
             chosen = {path: one for path, one in changes.items() if only is None or path in only}
             return self._directory.save(self.blobs, chosen)
 
-        shown = self._directory.tree
+        shown, tree = self._directory.tree, None
         try:
-            tree = await self.insist(store)
+            tree = await self.insist(store) if await self._is_stable(changes) else None
         except ChangedError:
             confirm()
             if not self.has_background:
                 raise
-            changes = await self._settled_scan()
-            tree = await self.insist(store)
+        if tree is None:
+            confirm()
+            with contextlib.ExitStack() as resume:
+                await off_loop(partial(pause_writers, str(self.root), resume))
+                changes = await self._settled_scan()
+                try:
+                    tree = await self.insist(store)
+                except ChangedError:  # the next scan keeps a copy of what it reads
+                    changes = await self._settled_scan()
+                    tree = await self.insist(store)
         self._directory.tree = shown
         confirm()
         self._directory.tree, self._earlier = tree, {}

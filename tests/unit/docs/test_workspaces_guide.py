@@ -56,7 +56,9 @@ async def test_a_resumed_run_has_its_token_and_its_server(guide, cluster, tmp_pa
             await guide.clone(ctx, root, str(tmp_path / "origin"))
             await guide.fetch(ctx, root, port)
             await ctx.sleep(5_000)
-            asked = await ctx.exec("git credential fill", cwd=root, input="url=http://127.0.0.1\n")
+            asked = await ctx.exec(
+                "git credential fill", cwd=root, input="url=https://github.com\n"
+            )
             found = await ctx.exec('grep -rl "$GIT_TOKEN" .', cwd=root)
             return [await guide.fetch(ctx, root, port), asked.stdout, found.stdout]
 

@@ -6,6 +6,7 @@ import functools
 import os
 import sqlite3
 import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -56,7 +57,7 @@ async def test_background_changes_join_the_next_commit(fleet):
 
 async def test_a_retry_takes_back_only_its_own_changes(fleet):
     def query(root):
-        in_server("printf 1 >&2; printf x >> unseen")
+        in_server("printf 1 >&2")
         append(root, "a", "3")
 
     async def body(ctx):
@@ -68,8 +69,77 @@ async def test_a_retry_takes_back_only_its_own_changes(fleet):
             return await ctx.step(contents, root)
 
     world.outages["3"] = 2
-    expected = {"log": "111", "built": "2", "a": "3", "unseen": "x"}
+    expected = {"log": "111", "built": "2", "a": "3"}
     assert await fleet.result(await fleet.start(fleet.task(body, attempts=1))) == expected
+
+
+@pytest.mark.parametrize("is_job", [True, False])
+async def test_a_retry_ends_a_job_that_may_have_written_but_not_a_shell(fleet, is_job):
+    def poll():
+        world.ran.append("poll")
+        if world.ran.count("poll") == 1:
+            in_server("touch part")
+            raise ConnectionError
+
+    def start(root):
+        if is_job:
+            shell(root, "sleep 60 > /dev/null &")
+        start_server(root)
+
+    async def body(ctx):
+        world.ran.append("handler")
+        async with ctx.workspace() as root:
+            await ctx.step(start, root)
+            with ctx.retrying(QUICKLY):
+                await ctx.step(poll)
+            return await ctx.step(contents, root)
+
+    assert await fleet.result(await fleet.start(fleet.task(body, attempts=1))) == {"log": ""}
+    assert (world.ran.count("handler") > 1) == is_job
+
+
+BANK = """
+import random, sqlite3
+db = sqlite3.connect("db")
+db.executescript("pragma synchronous=off; create table t(amount, padding)")
+db.executemany("insert into t values (0, zeroblob(4000))", [()] * 1000)
+db.commit()
+print(flush=True)
+while True:
+    for change in (n := random.randrange(10**6), -n):
+        row = random.randint(1, 1000)
+        db.execute("update t set amount = amount + ? where rowid = ?", (change, row))
+    db.commit()
+"""
+
+
+def start_bank(root: Path) -> None:
+    world.bank = subprocess.Popen([sys.executable, "-c", BANK], cwd=root, stdout=subprocess.PIPE)
+    world.stack.callback(world.stack.enter_context(world.bank).kill)
+    world.bank.stdout.readline()
+
+
+def balance(root: Path) -> int:
+    with contextlib.closing(sqlite3.connect(root / "db")) as database:
+        return database.execute("select sum(amount) from t").fetchone()[0]
+
+
+async def test_the_database_of_a_busy_server_is_stored_whole(fleet):
+    async def body(ctx):
+        async with ctx.workspace() as root:
+            await ctx.step(start_bank, root)
+            snapshots, balances = [], []
+            for text in "123":
+                await ctx.step(append, root, "a", text)
+                snapshots.append(await ctx.snapshot_files(root))
+            world.bank.terminate()  # a process that is still paused would not end
+            world.bank.wait(30)
+            for one in snapshots:
+                await ctx.restore_files(root, one)
+                balances.append(await ctx.step(balance, root))
+            return balances
+
+    assert await fleet.result(await fleet.start(body)) == [0, 0, 0]
 
 
 @pytest.mark.parametrize("writes", [True, False])

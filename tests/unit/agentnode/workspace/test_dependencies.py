@@ -23,9 +23,9 @@ def commands(*lines, name=None, **options):
     return body
 
 
-@pytest.mark.parametrize("ignore", [..., [..., "*.o"]])
+@pytest.mark.parametrize("ignore", [..., [..., "dist/"]])
 async def test_dependencies_are_stored_without_a_setup(fleet, ignore):
-    folders = ".venv", "ui/node_modules", "shop.egg-info"
+    folders = ".venv", "ui/node_modules/uuid/dist", "shop.egg-info"
     lines = [f"mkdir -p {one}; touch {one}/a" for one in (*folders, ".venv/__pycache__")]
     await fleet.signal(handle := await fleet.start(commands(*lines, None, ignore=ignore)))
     assert await fleet.result(handle) == {f"{one}/a": "" for one in folders}
@@ -52,12 +52,28 @@ async def test_stored_dependencies_wait_for_their_platform(fleet, monkeypatch, k
     assert list(await fleet.result(handle)) == ["node_modules/.package-lock.json"]
 
 
-async def test_a_later_run_needs_the_interpreter_of_a_stored_environment(fleet, tmp_path):
+async def test_a_later_setup_leaves_stored_dependencies_whole(fleet):
+    later = fleet.task(commands("touch node_modules/b", None, name="a", setup=str), "later")
+    await fleet.start(commands(NPM, name="a"))
+    await fleet.signal(handle := await fleet.start(later))
+    assert "node_modules/b" in await fleet.result(handle)
+
+
+async def test_an_emptied_environment_needs_no_interpreter(fleet):
+    line = "mkdir -p .venv/bin; touch .venv/pyvenv.cfg .venv/bin/python"
+    await fleet.signal(handle := await fleet.start(commands(line, "rm -r .venv/*", None)))
+    assert await fleet.result(handle) == {}
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+async def test_a_later_run_needs_the_interpreter_of_its_environment(fleet, tmp_path, is_upgraded):
     (python := tmp_path / "python").touch()
     line = f"mkdir -p .venv/bin; touch .venv/pyvenv.cfg; ln -sf {python} .venv/bin"
     await fleet.result(await fleet.start(task := fleet.task(commands(line, name="chat"))))
-    python.unlink()
-    assert "the Python that its bin/python links to" in await fleet.parked(await fleet.start(task))
+    python.rename(tmp_path / "python3.99")
+    if is_upgraded:
+        python.symlink_to("python3.99")
+    assert "the Python that its pyvenv.cfg names" in await fleet.parked(await fleet.start(task))
 
 
 async def test_setup_adds_files_but_changes_none(fleet):
@@ -82,7 +98,7 @@ def install(root: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("outages", [0, 3])
+@pytest.mark.parametrize("outages", [0, 4])
 async def test_setup_survives_a_half_edited_manifest(fleet, outages):
     world.outages["registry"] = outages
     handle = await fleet.start(commands(*HALF_EDITED, None, "true", None, setup=install))
@@ -97,6 +113,18 @@ async def test_later_runs_survive_it_too(fleet):
     await fleet.start(commands(*HALF_EDITED, name="chat", setup=install))
     for _ in range(2):
         assert await fleet.result(await fleet.start(later)) == LEFT
+
+
+async def test_one_failure_of_setup_does_not_build_older_files(fleet):
+    def setup(root):
+        install(root)
+        shell(root, "cp source node_modules/.out; printf new > server.pid")
+
+    world.outages["registry"] = 1
+    lines = "touch source server.pid", ADD.format("a"), "printf fixed > source", None
+    await fleet.signal(handle := await fleet.start(commands(*lines, setup=setup)))
+    found = await fleet.result(handle)
+    assert (found["node_modules/.out"], found["server.pid"]) == ("fixed", "new")
 
 
 async def with_timeout(work):

@@ -155,6 +155,22 @@ async def test_a_step_that_outlives_its_attempt_does_not_write_into_the_next(fle
     assert await fleet.result(await fleet.start(body)) == {"a": "1", "late": "x"}
 
 
+@pytest.mark.slow
+async def test_two_workspaces_do_not_move_in_turn(fleet):
+    with contextlib.ExitStack() as files:
+
+        def leak(root):
+            files.enter_context((root / "log").open("a"))
+
+        async def body(ctx):
+            async with ctx.workspace(setup=leak) as own, ctx.workspace("b") as named:
+                await ctx.step(lambda: leak(own) or leak(named), key="leak")
+                await ctx.sleep(5_000)
+                return await ctx.step(contents, named)
+
+        assert await fleet.result(await fleet.start(body)) == {"log": ""}
+
+
 async def test_a_cached_file_of_an_earlier_run_is_not_reused(fleet):
     with contextlib.ExitStack() as files:
         log = functools.cache(lambda root: files.enter_context((root / "log").open("a")))
@@ -203,6 +219,6 @@ def test_open_files_are_found_with_their_mode(tmp_path, monkeypatch, has_proc):
         pytest.skip("needs /proc and lsof")
     monkeypatch.setattr(open_files, "has_proc", lambda: has_proc)
     with (tmp_path / "log").open("w"), (tmp_path / "db").open("w+"), process(cwd=tmp_path):
-        found = {one[1:] for one in open_files.open_files(str(tmp_path))}
+        found = {one[2:] for one in open_files.open_files(str(tmp_path))}
     root = str(tmp_path)
     assert found == {(f"{root}/log", False, True), (f"{root}/db", True, True), (root, False, False)}
