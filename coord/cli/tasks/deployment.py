@@ -204,7 +204,9 @@ async def move(
         raise CommandError("specify either a target version or --unpin", USAGE)
     async with cli.client() as client:
         await client.deployments.move(source, target, workflow_id=workflow_id, task_id=task_id)
-        found, releases = await client.deployments.list(), await client.deployments.releases()
+        found = await client.deployments.list()
+        is_version = any(one.version in (source, target) for one in found)
+        releases = [] if is_version else await client.deployments.releases()
     _show(cli, found, releases)
 
 
