@@ -184,7 +184,7 @@ class Files:
             if step is None or step.refusal:
                 workspace.is_suspect = True
             else:
-                workspace.has_background = True
+                workspace.background.may_exist = True
 
     def calls_model(self, is_waiting: Callable[[], bool]) -> None:
         """Note that the running step does nothing but wait for a model, while that is true."""
@@ -426,7 +426,7 @@ class Files:
         for workspace, changes in dirty.items():
             confirm()
             if any(one.is_running for one in self._steps.values()):
-                others = await workspace.background_paths(changes)
+                others = await workspace.background.paths_in(changes)
                 paths = [one for one in workspace.changed(changes) if one not in others]
                 self._is_unexplained |= not groups.explain(workspace, paths, endings)
                 confirm()

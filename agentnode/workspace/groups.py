@@ -77,9 +77,9 @@ async def _own_changes(
     workspace: Workspace, changes: Changes, endings: Sequence[Ending]
 ) -> Changes:
     """Return the changes without those that are known to come from background processes."""
-    if workspace.has_background and all(one.is_model_call for one in endings):
+    if workspace.background.may_exist and all(one.is_model_call for one in endings):
         return {}
-    others = await workspace.background_paths(changes)
+    others = await workspace.background.paths_in(changes)
     others = {one for one in others if not explain(workspace, [one], endings)}
     return {path: entry for path, entry in changes.items() if path not in others}
 
@@ -111,7 +111,9 @@ async def _record_failures(
     if (
         retried is not None
         and not explain(workspace, [*own], endings)
-        and await workspace.has_job(is_only_suspect=all(o.footprint.is_untouched for o in endings))
+        and await workspace.background.may_be_writing(
+            is_only_suspect=all(o.footprint.is_untouched for o in endings)
+        )
     ):
         raise ReplayAgainError(_IN_BACKGROUND.format(call=retried.call))
     shares = _Shares(workspace, own, endings) if len(endings) > 1 else None

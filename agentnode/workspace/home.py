@@ -25,7 +25,6 @@ from agentnode.workspace.disk import LeaseDirectory, neighbour_of, rename
 from agentnode.workspace.open_files import OpenFile, open_files
 from coord.client.blobs.chunks import off_loop
 from coord.common import clock
-from coord.common.processes.table import status_of
 
 _WAIT_FOR_LOCK_S: Final = 5.0  # its holder may be stopping its commands
 _WAIT_FOR_PROCESSES_S: Final = 1.0
@@ -125,18 +124,6 @@ class Home:
     def being_written(self) -> set[str]:
         """Return the relative paths of the files that are open for writing. This blocks."""
         return {one.path.removeprefix(f"{self.root}/") for one in self.users() if one.writes}
-
-    def background(self, started_before: float) -> list[OpenFile]:
-        """Return the uses by other processes that have started before a time. This blocks."""
-        found = [one for one in self.users() if one.pid != os.getpid()]
-        others = {pid: status_of(pid, or_ps=True) for pid in {one.pid for one in found}}
-        older = {pid for pid, one in others.items() if one and one.started < started_before}
-        return [one for one in found if one.pid in older]
-
-    def logs_in(self, uses: list[OpenFile]) -> set[str]:
-        """Return the relative paths of the files that are open only for writing."""
-        paths = [one.path for one in uses if one.writes and not one.reads]
-        return {one.removeprefix(f"{self.root}/") for one in paths}
 
     def hide(self) -> None:
         """Move the files away, so that another run can use the path. This blocks."""

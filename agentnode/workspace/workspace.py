@@ -5,23 +5,21 @@ from __future__ import annotations
 import contextlib
 import gc
 import itertools
-import math
-import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
 from agentnode.base.outcome import ReplayAgainError
-from agentnode.base.work.trees import start_time
 from agentnode.errors import ReplayError, RetryLater
 from agentnode.replay.journal import insist
 from agentnode.replay.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
 from agentnode.replay.run import Run
 from agentnode.workspace import dependencies
+from agentnode.workspace.background import Background
 from agentnode.workspace.dependencies import Patterns
 from agentnode.workspace.disk import limits
 from agentnode.workspace.home import Home
-from agentnode.workspace.open_files import OpenFile, pause_writers, takes_commands
+from agentnode.workspace.open_files import pause_writers
 from agentnode.workspace.rebuilding import Builds, Setup
 from agentnode.workspace.recovery import (
     ConflictError,
@@ -34,7 +32,6 @@ from agentnode.workspace.recovery import (
 from agentnode.workspace.relocating import relocate
 from agentnode.workspace.stored_secrets import warn_of_secrets
 from coord.client.blobs.chunks import off_loop
-from coord.client.files import git
 from coord.client.files.commits import Commit, Member
 from coord.client.files.directory import Directory
 from coord.client.files.errors import ChangedError, FilesError
@@ -95,8 +92,8 @@ class Workspace:
         self.setup: Setup | None = None
         self.blocks: set[object] = set()  # that are open
         self.tree = EMPTY  # what the recorded steps have left, once it is recovered
-        self.has_background = False  # a process may change files between steps
-        self.is_suspect = False  # since the last check, so may have code that is not allowed to
+        self.background = Background(self.home)
+        self.is_suspect = False  # the handler or an outer step may have changed files
         self.recovery = Recovery(run, name)
         self.blobs = TaskBlobs(run.services.client()._core, *run.held.key)
         self._run, self._numbers = run, numbers
@@ -105,9 +102,6 @@ class Workspace:
         self._basis = self.recovery.basis
         self._is_recovered = self._needs_setup = self._is_restoring = False
         self._is_imported = self.recovery.is_imported or self.recovery.is_rebuilt
-        self._earlier: Changes = {}  # what had changed in the background before the running steps
-        self._restless: set[str] = set()  # all paths that have changed in the background
-        self._steps_began_s = 0.0
         self._misfit = ""  # why this worker cannot run the stored dependencies
         self.builds = Builds(run, self.root.name, self.recovery.trees, numbers)
         self._update_patterns()
@@ -157,7 +151,7 @@ class Workspace:
             item = restore_item(clock.now_s() - began_s, next(self._numbers), token)
             await self._run.journal.write_in_order(item)
         self._needs_setup = self._is_restoring = False
-        self._steps_began_s = time.monotonic()
+        self.background.begin_steps()
 
     def _update_patterns(self) -> None:
         """Older workers would store only a part of the dependencies."""
@@ -169,8 +163,9 @@ class Workspace:
 
     async def _restore(self) -> None:
         shown = self._directory.tree
-        replaced = {*diff(shown, self.tree), *self._earlier} if shown.entries else ()
-        self._steps_began_s, self._earlier = time.monotonic(), {}
+        replaced = {*diff(shown, self.tree), *self.background.changes} if shown.entries else ()
+        self.background.begin_steps()
+        self.background.changes = {}
         has_changed = await self.switch(self.tree, replaced)
         marks = await off_loop(partial(dependencies.foreign_marks, self.root, self.tree.entries))
         if marks and not self._run.is_kept(reason := min(marks.values())):
@@ -187,11 +182,9 @@ class Workspace:
         if not self.home.is_shown:
             return
         is_suspect, self.is_suspect = self.is_suspect, False
-        self._earlier = await self._directory.scan()
-        paths = set(self.changed(self._earlier))
-        if paths and self.has_background and self.home.is_occupied:
-            self._restless |= await off_loop(self.home.being_written) if is_suspect else paths
-            paths -= self._restless
+        self.background.changes = await self._directory.scan()
+        paths = set(self.changed(self.background.changes))
+        paths = await self.background.adopt(paths, needs_proof=is_suspect)
         if paths and not self.home.is_private:
             await self.home.move()  # at a new path, only the handler can be the cause
         if paths:
@@ -207,8 +200,8 @@ class Workspace:
         because a person may have approved the files as they were."""
         built = await self._install(setup)
         if await off_loop(self.home.users):
-            self.has_background = self.home.had_processes = True
-        self._earlier, stored = {}, self.tree.entries
+            self.background.may_exist = self.home.had_processes = True
+        self.background.changes, stored = {}, self.tree.entries
         if changes := await self._settled_scan():
             files = {path for path, entry in stored.items() if not is_directory(entry)}
             new = {p for p in changes if p not in stored and files.isdisjoint(parents_of(p))}
@@ -216,7 +209,7 @@ class Workspace:
                 await self.save(changes, [], only=new)
             of_servers = {one for one in changes if one.endswith(".pid")}
             await self.switch(self.tree, keep=of_servers | await off_loop(self.home.being_written))
-            self.has_background |= bool(of_servers)
+            self.background.may_exist |= bool(of_servers)
         await self.note_dependencies(built.name)
 
     async def _install(self, setup: Setup) -> Tree:
@@ -277,36 +270,12 @@ class Workspace:
         known = self._directory.tree.entries
         return [path for path, entry in changes.items() if not is_same(entry, known.get(path))]
 
-    async def background_paths(self, changes: Changes) -> set[str]:
-        """Return the paths that had changed before the running steps, and the logs of processes
-        that are older than those. A repository is taken back only as a whole."""
-        paths = {one for one, entry in self._earlier.items() if changes.get(one, ...) == entry}
-        return {one for one in paths | await self._logs() if not git.is_inside(one)}
-
-    async def _logs(self) -> set[str]:
-        return self.home.logs_in(await self._background())
-
-    async def has_job(self, *, is_only_suspect: bool) -> bool:
-        """Return whether a process of an earlier step may be writing more than its log: it has done
-        so before, or nothing else explains a change."""
-        uses = await self._background()
-        if uses and self._restless - self.home.logs_in(uses):
-            return True
-        return is_only_suspect and not await off_loop(
-            lambda: all(takes_commands(o.pid) for o in uses)
-        )
-
-    async def _background(self, *, or_new: bool = False) -> list[OpenFile]:
-        """Return what the processes use that are older than the running steps."""
-        before = math.inf if or_new else start_time(self._steps_began_s)
-        return await off_loop(partial(self.home.background, before)) if self.has_background else []
-
     async def _is_stable(self, changes: Changes) -> bool:
         """A scan takes time, so it may have seen half of a transaction of a server's database."""
-        if not (uses := await self._background(or_new=True)):
+        if not (uses := await self.background.uses(or_new=True)):
             return True
         again = await self._directory.scan()
-        return self.home.logs_in(uses).issuperset(dict(again.items() ^ changes.items()))
+        return self.background.logs_in(uses).issuperset(dict(again.items() ^ changes.items()))
 
     async def save(
         self,
@@ -328,7 +297,7 @@ class Workspace:
             tree = await self.insist(store) if await self._is_stable(changes) else None
         except ChangedError:
             confirm()
-            if not self.has_background:
+            if not self.background.may_exist:
                 raise
         if tree is None:
             confirm()
@@ -342,7 +311,7 @@ class Workspace:
                     tree = await self.insist(store)
         self._directory.tree = shown
         confirm()
-        self._directory.tree, self._earlier = tree, {}
+        self._directory.tree, self.background.changes = tree, {}
         await warn_of_secrets(self._run, self.root, self.tree, changes)
         if undone:
             back = with_parents(undoing(self.tree, tree, undone.__contains__), tree, self.tree)
@@ -369,7 +338,7 @@ class Workspace:
     ) -> bool:
         """Put a tree on disk, and return whether paths in its files were corrected. Ends the
         execution if a `replaced` file is open, because later writes to it would be lost."""
-        keep = {*keep, *await self._logs()}
+        keep = {*keep, *await self.background.logs()}
         if (paths := {*replaced} - keep) and paths & await off_loop(self.home.being_written):
             gc.collect()  # the failed step may have dropped it
             if paths := paths & await off_loop(self.home.being_written):

@@ -13,7 +13,7 @@ OWN_CLOCKS = {
     "agentnode/base/work/commands.py",
     "agentnode/base/work/trees.py",
     "agentnode/worker/exiting.py",
-    "agentnode/workspace/workspace.py",  # compares with the start of processes
+    "agentnode/workspace/background.py",  # compares with the start of processes
     "agentnode/worker/lease_keeper.py",
     "agentnode/base/outage.py",
     "agentnode/worker/load/monitor.py",
