@@ -80,7 +80,8 @@ async def test_a_node_that_uses_the_files_itself_is_stopped_before_its_checkpoin
     assert "careless" not in [value[0] for _, key, value in saved.pending_writes if key == "log"]
 
 
-async def test_a_path_from_a_checkpoint_is_stopped_after_the_run_has_moved(fleet):
+@pytest.mark.parametrize("moves", [False, True])
+async def test_a_path_from_a_checkpoint_works_unless_the_run_moves(fleet, disk, monkeypatch, moves):
     def nodes(root):
         async def remember(state):
             return {"log": [str(root)]}
@@ -92,8 +93,12 @@ async def test_a_path_from_a_checkpoint_is_stopped_after_the_run_has_moved(fleet
         return remember, write
 
     handle = await fleet.start(handler(nodes))
+    monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(disk / "other" if moves else disk))
     await fleet.signal(handle, "resume")
-    assert "relative to the root" in await fleet.error(handle)
+    if moves:
+        assert "relative to the root" in await fleet.error(handle)
+    else:
+        assert await fleet.result(handle) == {"log": "a"}
 
 
 @pytest.mark.parametrize("attempts", [1, 2], ids=["by the task", "by the graph"])

@@ -187,3 +187,27 @@ async def test_the_guide(cluster, disk, visible_work, monkeypatch):
     with guide.coder.override(model="test"):
         cluster.work(guide.app)
         assert await (await guide.code.submit("work")).result() == "1\n"
+
+
+async def test_a_slow_model_delays_no_command_and_its_prompt_can_move(fleet, disk, monkeypatch):
+    requests = []
+
+    async def think(messages, info):
+        requests.append(messages)
+        return await asyncio.sleep(600, ModelResponse([TextPart("fixed")]))
+
+    coder = pydantic_ai.Agent(FunctionModel(think), name="coder", capabilities=[CoordDurability()])
+
+    async def body(ctx):
+        async with ctx.workspace() as root:
+            asking = asyncio.create_task(coder.run(f"Fix {root}/app.py"))
+            await ctx.step(asyncio.sleep, 1)
+            await asyncio.wait_for(ctx.exec("touch a", cwd=root), 300)
+            answer = await asking
+            await ctx.wait("go")
+            return answer.output
+
+    handle = await fleet.start(body, seconds=700)
+    monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(disk / "other"))
+    await fleet.signal(handle)
+    assert (await fleet.result(handle), len(requests)) == ("fixed", 1)
