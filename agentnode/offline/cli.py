@@ -8,7 +8,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import contextmanager, redirect_stdout, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, NoReturn
 
@@ -144,6 +144,11 @@ def check(
         names = [*dict.fromkeys(filter(None, map(str.strip, queues.split(","))))] or registry.queues
         if not names:
             stop(EXIT_USAGE, "the handlers declare no queue: pass --queues")
+        if move_from:
+            from agentnode.releases.own import own_release
+
+            with suppress(LoadError):  # then no run can move to it as a pinned release
+                own_release(registry, names, module, pins=True).follow_paths()
         return commands.check(registry, module, nodes, names, strict=strict, keep=keep, **options)
 
     answer = _offline(module, output, work)

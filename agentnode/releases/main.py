@@ -25,10 +25,12 @@ from agentnode.handler.registry import Registry
 from agentnode.releases.process import ERROR, PLAN, SOURCE
 from agentnode.releases.source import is_installed
 from agentnode.replay.lease_paths import original_folders, outcome_filters, portable
+from agentnode.replay.project_paths import ProjectPaths
 from agentnode.runners import process_main
 from agentnode.runners.loading import load_registry
 
 _JSON_PATH: Final = re.compile(rb'(?<!\\)"/(?:[^"\\]|\\u)*"')
+_READ_ONLY: Final = "the files of a release are read-only: list data folders in .coordignore"
 _WRITES: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 # How many of the first arguments of each audit event are paths that it may change.
 _CHANGED: Final = {"os.rename": 2} | dict.fromkeys(
@@ -78,7 +80,7 @@ def _forbid_writes(source: Path, event: str, arguments: tuple[Any, ...]) -> None
     for given in _paths_in(arguments[: _CHANGED[event]]):
         path = Path(os.path.realpath(given))
         if path.is_relative_to(source) and not (event == "os.mkdir" and path.is_dir()):
-            raise PermissionError(errno.EACCES, "the files of a release are read-only", str(path))
+            raise PermissionError(errno.EACCES, _READ_ONLY, str(path))
 
 
 def _warn_of_newer_files(copies: dict[str, str], event: str, arguments: tuple[Any, ...]) -> None:
@@ -87,7 +89,8 @@ def _warn_of_newer_files(copies: dict[str, str], event: str, arguments: tuple[An
         words = [word for one in _paths_in(arguments[1]) for word in (one, *one.split())]
         words += [f"{one.replace('.', '/')}.py" for flag, one in pairwise(words) if flag == "-m"]
         paths = [os.path.join(os.fsdecode(arguments[2] or ""), one) for one in words]
-    elif event == "open" and not arguments[2] & os.O_WRONLY:
+    elif event == "open" and arguments[1] and not arguments[2] & os.O_WRONLY:
+        # `os.open` has no mode. It is skipped, because its event does not show a `dir_fd`.
         paths = _paths_in(arguments[:1])
     else:
         return
@@ -96,8 +99,8 @@ def _warn_of_newer_files(copies: dict[str, str], event: str, arguments: tuple[An
             copy = copies.pop(os.path.abspath(path), None)
             if copy and not filecmp.cmp(path, copy, shallow=False):
                 get_logger("agentnode.releases").warning(
-                    "an earlier release reads today's file, which differs from its own copy:"
-                    " build the path from __file__",
+                    "an earlier release reads the current deploy's file, which differs from its"
+                    " own copy: build the path from __file__",
                     path=path,
                 )
 
@@ -115,6 +118,7 @@ def _translate_paths(folder: Path, origins: dict[str, str], files: Sequence[str]
     unpacked = re.escape(f"{folder.parent}/") + "coord-tmp-[0-9a-f]+/"
     for inner, origin in sorted(origins.items(), reverse=True):
         original_folders[re.compile(unpacked + re.escape(str(Path(SOURCE, inner))))] = origin
+    ProjectPaths.folder = next(one for one in origins.values() if one != "/")
     present = {portable(one): json.dumps(one).encode() for one in files}
     # A result such as /app/README.md may just as well name a file in another container.
     is_ambiguous = origins["."].count("/") == 1

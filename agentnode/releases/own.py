@@ -22,6 +22,7 @@ from agentnode.releases.archive import (
     python_version,
 )
 from agentnode.releases.source import Source, entry_of, importable_name
+from agentnode.replay.project_paths import ProjectPaths
 from agentnode.runners.in_process import RegistryRunner
 from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError
@@ -64,6 +65,11 @@ class OwnRelease:
                 f"{RELEASE_KEY_VARIABLE} is short enough to be guessed: use `openssl rand -hex 32`"
             )
         return replace(self, keys=keys)
+
+    def follow_paths(self) -> None:
+        """Let this process replay pinned runs that began in another folder."""
+        if self.project is not None and self.project.top.name:
+            ProjectPaths.folder = str(self.project.top)
 
     def listing(self) -> str:
         """Return the output of a dry run."""

@@ -105,6 +105,9 @@ class ReleaseProcess:
         those of the current application there. A new file would be lost, so forbid creating one."""
         source, manifest = folder / SOURCE, archive.manifest
         archive.unpack(source)
+        for data in self._own.project.data_folders if self._own.project else ():
+            with suppress(OSError):  # a fresh checkout lacks it, and the release cannot create it
+                data.mkdir(parents=True)
         kept, counterparts = [*map(manifest.place_of, manifest.files)], self._counterparts(manifest)
         newer = {one for path in self._own.paths for one in (path, *path.parents)}
         for inner, live in counterparts:

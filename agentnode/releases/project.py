@@ -29,6 +29,7 @@ _SECRET: Final = re.compile(
     re.IGNORECASE,
 )
 _PRIVATE_KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])")
+_FOLDER_LINE: Final = re.compile(r"/?((\.?\w[\w .-]*/)+)\*{0,2}\s*")
 _DATABASE: Final = re.compile(r".*\.(db|sqlite3?|duckdb)([-.](wal|shm|journal))?", re.IGNORECASE)
 _GENERATED: Final = re.compile(
     r"\.(git|coord|cache|local)|__pycache__|node_modules|site-packages|nohup\.out|.*\.(log|pid|egg-info)"
@@ -44,6 +45,7 @@ class Project:
         self.left_out: dict[str, str] = {}
         roots = [one.resolve() for one in source.roots]
         self.top, self._tracked = _locate(roots[0], next(iter(source.files)))
+        self.data_folders: list[Path] = []  # that IGNORE_FILE names, whether or not they exist
         self._exclusions: list[str] = []
         self._excluded = Ignore(())
         self._docker = Ignore([*_docker_patterns(self.top)])
@@ -76,6 +78,8 @@ class Project:
         if lines := _lines(folder / IGNORE_FILE):
             self._exclusions += [_below(prefix, one) for one in lines]
             self._excluded = Ignore(self._exclusions)
+            named = filter(None, map(_FOLDER_LINE.fullmatch, lines))
+            self.data_folders += [folder / one[1] for one in named]
         ignored = Ignore(patterns)
         for path in sorted(folder.iterdir()):
             name = prefix + path.name

@@ -72,6 +72,7 @@ class ReleaseRunner:
         self._current, self._own, self._client = current, own, client
         self._kill_after_s, self._cwd = kill_after_ms / 1_000, os.getcwd()
         self._store = Store(client, own)
+        own.follow_paths()
         self._pins = own.archive.manifest.is_pinned
         self._turns = Turns[ReleaseProcess](MAX_PINNED_PROCESSES if self._pins else MAX_PROCESSES)
         self._processes: set[asyncio.Task[None]] = set()

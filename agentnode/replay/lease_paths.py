@@ -22,13 +22,12 @@ from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
+from agentnode.replay.project_paths import ProjectPaths, project_paths, spelled_in
 from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 STABLE_PATHS_LEVEL: Final = 12
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
-PREFIX: Final = "coord-"  # of every directory that `portable` replaces
-PREFIX_BYTES: Final = PREFIX.encode()
-MARK: Final = PREFIX + "ws-"
+MARK: Final = "coord-ws-"
 MARK_BYTES: Final = MARK.encode()
 NAME: Final = re.compile(MARK + r"([0-9a-f]{24})([0-9a-f]{3})([0-9a-f]{4})")
 _ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")
@@ -208,14 +207,20 @@ def is_workspace_path(value: object) -> bool:
 def portable(text: str) -> str:
     """Return a text in the form that identifies a call, which is the same under every lease."""
     for pattern, folder in original_folders.items():
-        is_json = text.startswith(('"', "[", "{"))
-        text = (json.dumps(folder)[1:-1] if is_json else folder).join(pattern.split(text))
+        text = spelled_in(text, folder).join(pattern.split(text))
+    if paths := project_paths.get():
+        text = paths.portable(text)
     return _replace(text, NAME, lambda _: _STAND_IN) if MARK in text else text
+
+
+def may_have_paths(data: bytes) -> bool:
+    """Return False if `portable` has nothing to replace in an encoded value."""
+    return MARK_BYTES in data or (b"/" in data if ProjectPaths.folder else False)
 
 
 def portable_bytes(data: bytes) -> bytes:
     """Do the same for an encoded value."""
-    if PREFIX_BYTES not in data:
+    if not may_have_paths(data):
         return data
     return portable(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
 

@@ -49,6 +49,7 @@ from agentnode.replay.lease_paths import Directories
 from agentnode.replay.order import Order
 from agentnode.replay.outcomes import is_mismatch
 from agentnode.replay.output import DurableOutput, is_in_chat, is_output
+from agentnode.replay.project_paths import ProjectPaths, project_paths
 from agentnode.replay.raised import Raised
 from agentnode.replay.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.scope import Given, Scope, current_step
@@ -273,7 +274,17 @@ class Run(ABC):
         if entries:
             self.entries = entries = self._in_force(self.directories.load(entries))
             self.history.load(entries)
+        if ProjectPaths.folder:
+            self._follow_project(entries)
         await self._loaded(entries)
+
+    def _follow_project(self, entries: Sequence[JournalEntry]) -> None:
+        def write(item: JournalWrite) -> None:
+            if self.is_recording and not self.services.hold:
+                self.journal.submit([item], lambda _: None)
+
+        soon, token = asyncio.get_running_loop().call_soon_threadsafe, self.held.claim.fencing_token
+        project_paths.set(ProjectPaths(entries, token, lambda item: soon(write, item)))
 
     def is_sequential(self) -> bool:
         """Return whether the handler has only one branch."""

@@ -286,5 +286,79 @@ async def test_a_pinned_run_passes_the_paths_of_its_files_to_steps(client, tmp_p
         if task.waits_for:
             await client.tasks.signal(task_id, name)
     assert json.loads(task.result) == ["first"] * 8
-    assert "reads today's file" in worker.log
+    assert "reads the current deploy's file" in worker.log
     assert "shop/lazy.py" in worker.log
+
+
+MOVED_APP = """
+import os
+from pathlib import Path
+
+from agentnode import Agent, Context
+
+agent = Agent(strict=True)
+HERE = Path(__file__).parent
+
+
+def read(path) -> str:
+    (HERE / "out").mkdir(exist_ok=True)
+    (HERE / "out" / "app.py").touch()
+    os.open("app.py", os.O_RDONLY, dir_fd=os.open(HERE / "out", os.O_RDONLY))
+    return Path(path).read_text()
+
+
+@agent.task()
+async def reply(ctx: Context) -> list[str]:
+    before = await ctx.exec(["cat", f"{HERE}/prompts/reply.txt"], cwd=HERE)
+    await ctx.wait("go")
+    after = await ctx.step(read, HERE / "prompts/reply.txt")
+    await ctx.wait("end")
+    return [before.stdout, after]
+
+
+@agent.task()
+def threaded(ctx) -> list[str]:
+    before = ctx.step(read, f"{HERE}/prompts/reply.txt")
+    ctx.wait("go")
+    after = ctx.step(read, HERE / "prompts/reply.txt")
+    ctx.wait("end")
+    return [before, after]
+"""
+
+
+@pytest.mark.timeout(300)
+async def test_a_run_with_paths_moves_to_a_release_in_another_folder(client, tmp_path):
+    env = environment(tmp_path, COORD_ENDPOINTS=",".join(client.endpoints))
+
+    def deploy(name):
+        folder = write_app(tmp_path, name)
+        (folder / "app.py").write_text(f"{MOVED_APP}# {name}")
+        (folder / ".coordignore").write_text("out/")
+        return agent(folder, "run", "app.py", "--pin-releases", env=env)
+
+    async def advance(task_id, signal=""):
+        if signal:
+            await client.tasks.signal(task_id, signal)
+        task = await reaches(client, task_id, lambda t: t.waits_for or t.parked or t.finished)
+        assert not task.parked
+        return task
+
+    kinds = "reply", "reply", "threaded"
+    ids = [(await client.tasks.submit("default", b"", type=one)).task_id for one in kinds]
+    async with deploy("first"):
+        [old] = {(await advance(one)).release for one in ids}
+    async with deploy("second") as worker:
+        folder = tmp_path / "deploy-second"
+        command = [sys.executable, "-m", "agentnode", "check", "app.py", "--move-from", old]
+        said = await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=env)
+        assert b"would continue" in said
+        assert b"would stay" not in said
+        await advance(ids[0], "go")
+        [new] = [one.name for one in await client.deployments.releases() if one.name != old]
+        for one in ids[1:]:
+            await client.deployments.move(old, new, task_id=one)
+            await advance(one, "go")
+    assert "differs from its own copy" not in worker.log
+    async with deploy("third"):
+        results = [json.loads((await advance(one, "end")).result) for one in ids]
+    assert results == [["first", "first"], ["first", "second"], ["first", "second"]]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from types import MethodType
 from typing import Any, Final
 
-from agentnode.replay.lease_paths import PREFIX_BYTES
+from agentnode.replay.lease_paths import may_have_paths
 from agentnode.replay.strict.data import (
     TRACEBACK_BYTES,
     Data,
@@ -46,7 +46,7 @@ class Callee:
             texts = [*map(packers.pair, values.items())]
         except OverflowError:
             return None
-        if TRACEBACK_BYTES in (joined := b"".join(texts)) or PREFIX_BYTES in joined:
+        if TRACEBACK_BYTES in (joined := b"".join(texts)) or may_have_paths(joined):
             return None
         if type(function) is not MethodType:
             return data_of(values, texts, {})

@@ -44,7 +44,7 @@ import pydantic
 
 from agentnode.base.outcome import text_of
 from agentnode.replay.failures import type_name
-from agentnode.replay.lease_paths import PREFIX, portable
+from agentnode.replay.lease_paths import MARK, portable
 from agentnode.replay.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
@@ -252,7 +252,7 @@ class Reader:
         for name, value in values.items():
             kind, shown = type(value), value
             if kind is str:
-                if PREFIX in value:
+                if MARK in value or "/" in value:
                     shown = portable(value)
                 if _TRACEBACK in value and "agentnode" in value:
                     shown = [_TRACEBACKS.sub("", encode_basestring_ascii(shown))]

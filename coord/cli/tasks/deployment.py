@@ -98,6 +98,11 @@ async def retire(
         note("runs that are already parked continue once a worker has restarted")
     elif known.workers:
         note(f"release {release} is the own code of running workers: replace them to stop it")
+    elif known.runs:
+        note(
+            f"runs still need release {release}, and may be parked when they wake up: use"
+            f" `coord deployment move {release} NEW`, or repeat this command with --undo"
+        )
 
 
 @remote(app, "set")
@@ -208,6 +213,11 @@ async def move(
         is_version = any(one.version in (source, target) for one in found)
         releases = [] if is_version else await client.deployments.releases()
     _show(cli, found, releases)
+    if any(one.name == source for one in releases):
+        note(
+            "each run moves when it next wakes up or is retried, and counts for both releases until"
+            f" then. `coord deployment runs {source}` lists those that have not moved"
+        )
 
 
 def state_of(one: Deployment) -> str:

@@ -266,7 +266,7 @@ def _version_not_found(version: str) -> Rejected:
 def _not_found(values: Values) -> str:
     return (
         f"unknown version {values['version']!a}: start a worker with that version first; `coord "
-        "deployment list` shows the known versions"
+        "deployment list` shows the known versions, and the full names of releases"
     )
 
 

@@ -146,6 +146,10 @@ def _placement(
     found = misplaced(
         tables, queue.name[1], one.key, workers, changed=changed, foreign=foreign, lost_lock=lost
     )
+    if found[0].name == "payload" and parked_reason(task).startswith(f"its release {task.release}"):
+        when = "an operator moves the run, or removes the cause and restarts a worker"
+        why = "no worker can start its release"
+        found = [found[0]._replace(name="release", why=why, unblocks_when=when)]
     if len(workers) == MAX_WORKERS_SEEN:
         found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
     return found
