@@ -48,6 +48,7 @@ class Visit(Call):
     id: str = field(default="", kw_only=True)  # the fields of `Call` are set only for a judge
     name: str = field(default="", kw_only=True)
     has_value: bool = False
+    was_held: bool = False  # other branches may have changed its data meanwhile
     judge: Judge | None = None
     turn: Turn | None = None  # while it waits at the gate, or for its cancellation
 
@@ -136,6 +137,7 @@ class Gate:
     async def hold(self, visit: Visit) -> None:
         """Return when a call may proceed. Raises the run's suspension if it parks instead."""
         assert visit.judge is not None
+        visit.was_held = True
         with self._lock:
             if visit.judge.may_proceed(visit):
                 visit.turn = Turn()

@@ -63,7 +63,7 @@ class MistakeRules(RunState):
         is_plain = type(function := call.function) is FunctionType and not function.__closure__
         if data is None or (is_plain and not data.images) or not is_of_application(call):
             return None
-        is_alone = self.branches.is_sequential and self._visits[slot].judge is None
+        is_alone = self.branches.is_sequential and not self._visits[slot].was_held
         return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
 
     def _changed(self, call: Call, slot: Slot, what: str) -> Sequence[JournalWrite]:
