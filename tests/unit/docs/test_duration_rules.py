@@ -118,7 +118,7 @@ def without_unit(source: str) -> Iterator[str]:
         if not isinstance(call, ast.Call):
             continue
         owner, _, name = ast.unparse(call.func).rpartition(".")
-        if owner in {"asyncio", "time", "subprocess"} or name == "AsyncOpenAI":
+        if owner in {"asyncio", "time", "subprocess"} or name in {"OpenAI", "AsyncOpenAI"}:
             continue
         values = [one for at, one in enumerate(call.args) if at in positions().get(name, ())]
         values += [one.value for one in call.keywords if WITHOUT_UNIT.fullmatch(one.arg or "")]
