@@ -4,6 +4,7 @@ variable TRACER names. Spans stay in memory. The libraries patch their process f
 import inspect
 import io
 import os
+import time
 
 import pytest
 
@@ -36,11 +37,16 @@ class Sentry:
         enable_asyncio_integration()
 
     def span(self, name):
-        return self._sdk.start_span(name=name)
+        span = self._sdk.start_span(name=name)
+        # Sentry draws the ID on its first use, without a lock, so two threads could each draw one.
+        self._latest = span.span_id
+        return span
 
     def exported(self):
         """Return the name and the parent of each span, by ID."""
-        self._sdk.flush()
+        self._sdk.flush()  # this does not wait for spans that Sentry's own thread is sending
+        while not any(one["span_id"] == self._latest for one in self._spans):
+            time.sleep(0.01)
         return {one["span_id"]: (one["name"], one.get("parent_span_id")) for one in self._spans}
 
 

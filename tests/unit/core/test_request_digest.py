@@ -27,6 +27,7 @@ from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
 from coord.core.mailboxes.settings import SetAgent
+from coord.core.run_locks.commands import EnterLock
 from coord.core.schedules.commands import PutSchedule, ScheduledWorkflow
 from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
@@ -104,6 +105,7 @@ MAY_CHANGE = {
     (ForkWorkflow, "values"),
     # It is dropped below level 10, and a repetition may arrive after the level was raised.
     *((command, "follow_replaced") for command in (CancelTask, SignalTask)),
+    (EnterLock, "survives_restore"),  # likewise, below level 12
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),
