@@ -32,7 +32,7 @@ from agentnode.handler.registry import Registry
 from agentnode.handler.results import Item, Result, Results
 from agentnode.handler.workspaces import FileSnapshot
 from agentnode.hosting.agent import Agent, Context
-from agentnode.replay.events import Event
+from agentnode.replay.calls.events import Event
 from agentnode.runners.command import ExecRunner
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.sdk.budgets import Budget, WorkflowBudget, micro

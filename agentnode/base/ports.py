@@ -271,7 +271,7 @@ class BlobsApi(Protocol):
 
 
 class KvApi(Protocol):
-    """The part of `Client.kv` that `agentnode.replay.legacy_effects` uses."""
+    """The part of `Client.kv` that `agentnode.replay.journal.legacy_effects` uses."""
 
     async def get(self, key: str) -> KeyValue | None: ...
 

@@ -17,16 +17,16 @@ from agentnode.errors import PermanentError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.handler.workspaces import FileSnapshot, adopt_files
-from agentnode.replay.calls import Kind
+from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
+from agentnode.replay.calls.observed import begin_observed
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.dry_run import DryRun
-from agentnode.replay.inputs.capture import Describe as Describe  # noqa: PLC0414
-from agentnode.replay.inputs.capture import with_input as with_input  # noqa: PLC0414
-from agentnode.replay.inputs.observed import EndCall as EndCall  # noqa: PLC0414
-from agentnode.replay.inputs.observed import begin_observed
-from agentnode.replay.lease_paths import moved as moved  # noqa: PLC0414
-from agentnode.replay.lease_paths import portable as portable  # noqa: PLC0414
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.inputs.capture import Describe as Describe  # noqa: PLC0414
+from agentnode.replay.journal.inputs.capture import with_input as with_input  # noqa: PLC0414
+from agentnode.replay.journal.lease_paths import moved as moved  # noqa: PLC0414
+from agentnode.replay.journal.lease_paths import portable as portable  # noqa: PLC0414
 from agentnode.replay.strict.data import Reader, UnusableError
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414

@@ -21,7 +21,7 @@ from agentnode.errors import TaskCancelledError
 from agentnode.handler.adapters import state_of
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.postponing import StepPostponed, Suspend, can_postpone, postpone
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
 from coord.common.durations import backoff
 
 _T = TypeVar("_T")

@@ -11,7 +11,7 @@ from typing import Any, Final
 from agentnode.base.outcome import text_of
 from agentnode.base.values import MAX_RESULT_BYTES, UNUSABLE, ValueType, to_message
 from agentnode.errors import PermanentError
-from agentnode.replay.outcomes import stored
+from agentnode.replay.journal.outcomes import stored
 from coord.client.blobs.large_values import too_large
 from coord.client.tasks.approvals import BYTES_MARK
 

@@ -24,16 +24,16 @@ from agentnode.errors import (
     WaitTimeoutError,
 )
 from agentnode.handler.approval_content import Content
-from agentnode.replay import chat
-from agentnode.replay.calls import Call, wait_of
-from agentnode.replay.commands import command_of, perform, perform_blocking
-from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.calls import chat
+from agentnode.replay.calls.commands import command_of, perform, perform_blocking
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.events import WaitOptions, duration_of
+from agentnode.replay.calls.threads import OnLoop
 from agentnode.replay.default.changes.rounds import STALE_APPROVAL, is_of_another_round
-from agentnode.replay.events import WaitOptions, duration_of
-from agentnode.replay.journal import insist
-from agentnode.replay.run import Run
-from agentnode.replay.threads import OnLoop
-from agentnode.replay.unreadable import read_or_park
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.unreadable import read_or_park
+from agentnode.replay.journal.call import Call, wait_of
+from agentnode.replay.journal.store import insist
 from coord.client import InvalidArgumentError
 from coord.client.journal_types import JournalCall
 from coord.client.tasks.approvals import ApprovalCalls

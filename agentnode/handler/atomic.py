@@ -16,30 +16,30 @@ from typing import Any, NoReturn
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.replay.asides import key_read_items
-from agentnode.replay.calls import Call as Call  # noqa: PLC0414
-from agentnode.replay.calls import Kind
-from agentnode.replay.commits import Commits
+from agentnode.replay.calls.asides import key_read_items
+from agentnode.replay.calls.retry_policy import current_policy
 from agentnode.replay.default.arguments import captured_mark, captured_values, plain_text
 from agentnode.replay.default.likeness import Likeness, all_match, likenesses
 from agentnode.replay.default.mutations import SEPARATOR, Containers
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.functions import (
+from agentnode.replay.execution.commits import Commits
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import Scope, current_step
+from agentnode.replay.journal.argument_hashes import has_fields
+from agentnode.replay.journal.call import Call as Call  # noqa: PLC0414
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.functions import (
     given_values,
     inner_function,
     is_of_application,
     parameter_name,
 )
-from agentnode.replay.history import Aside
-from agentnode.replay.identities import has_fields
-from agentnode.replay.journal import insist
-from agentnode.replay.marks import digest
-from agentnode.replay.outcomes import MISMATCH
-from agentnode.replay.reads import SKIPPED_EFFECT
-from agentnode.replay.retries import current_policy
-from agentnode.replay.run import Run
-from agentnode.replay.scope import Scope, current_step
-from agentnode.replay.slots import WAITS_LEVEL
+from agentnode.replay.journal.history import Aside
+from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.outcomes import MISMATCH
+from agentnode.replay.journal.reads import SKIPPED_EFFECT
+from agentnode.replay.journal.slots import WAITS_LEVEL
+from agentnode.replay.journal.store import insist
 from coord.client import ClusterStatus
 
 

@@ -25,13 +25,13 @@ from agentnode.base.spending import knows_its_step
 from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
-from agentnode.replay.asides import note_key_read
+from agentnode.replay.calls.asides import note_key_read
+from agentnode.replay.calls.locks import Locks
+from agentnode.replay.calls.retry_policy import Retry, policy_of, retrying
 from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.locks import Locks
-from agentnode.replay.retries import Retry, policy_of, retrying
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
 from coord.client import Fence
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.schedules.types import SCHEDULE_LABEL, due_time_in

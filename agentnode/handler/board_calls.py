@@ -23,18 +23,18 @@ from typing import Any, Final, TypeVar
 from agentnode.base.ports import CoordError, JournalEntry, JournalState
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, WaitTimeoutError
 from agentnode.handler.messages import watched
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, step_of, wait_of
-from agentnode.replay.commands import command_of
-from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.calls.commands import command_of
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.events import WaitOptions
+from agentnode.replay.calls.threads import BlockingCall, OnLoop
 from agentnode.replay.default.arguments import target_mark
-from agentnode.replay.events import WaitOptions
-from agentnode.replay.journal import insist
-from agentnode.replay.marks import digest
-from agentnode.replay.run import Run, Send
-from agentnode.replay.scope import current_step
-from agentnode.replay.threads import BlockingCall, OnLoop
-from agentnode.replay.unreadable import may_drop, read_or_park
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.run import Run, Send
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.execution.unreadable import may_drop, read_or_park
+from agentnode.replay.journal.call import Call, Kind, step_of, wait_of
+from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.store import insist
 from coord.client import BoardAuthor, BoardEntry
 from coord.client.boards.requests import BoardRequests, Write, Written, written_in
 from coord.client.boards.values import (

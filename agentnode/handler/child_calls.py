@@ -25,17 +25,17 @@ from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
 from agentnode.handler.child_kinds import FAILURES, ChildKind, retained
 from agentnode.handler.results import parts_of
-from agentnode.replay import chat, signals
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, wait_of
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.events import WaitOptions
-from agentnode.replay.outcomes import stored
-from agentnode.replay.raised import RETRY_CHILD_LEVEL
-from agentnode.replay.run import Run
-from agentnode.replay.slots import shortened
-from agentnode.replay.threads import BlockingCall, OnLoop
-from agentnode.replay.unreadable import keep_fields, read_or_park
+from agentnode.replay.calls import chat, signals
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.events import WaitOptions
+from agentnode.replay.calls.threads import BlockingCall, OnLoop
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.escaping import RETRY_CHILD_LEVEL
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.unreadable import keep_fields, read_or_park
+from agentnode.replay.journal.call import Call, Kind, wait_of
+from agentnode.replay.journal.outcomes import stored
+from agentnode.replay.journal.slots import shortened
 from coord.client import (
     Client,
     CoordError,

@@ -16,10 +16,10 @@ from agentnode.base.outcome import describe
 from agentnode.errors import PermanentError
 from agentnode.handler.child_calls import ChildCall
 from agentnode.handler.child_kinds import ChildKind, ChildTask, child_by_name
-from agentnode.replay.branches import Origin
-from agentnode.replay.lease_paths import is_workspace_path
-from agentnode.replay.run import Run
-from agentnode.replay.threads import OnLoop
+from agentnode.replay.calls.threads import OnLoop
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.lease_paths import is_workspace_path
 from coord.client import TaskFailedError, TaskSpec
 
 P = ParamSpec("P")

@@ -16,10 +16,10 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.work.activity import current_work
 from agentnode.base.work.commands import Command
 from agentnode.errors import PermanentError
-from agentnode.replay.inputs.capture import with_input
-from agentnode.replay.lease_paths import portable, portable_bytes
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.inputs.capture import with_input
+from agentnode.replay.journal.lease_paths import portable, portable_bytes
 from coord.client.serializer.environment import is_secret, secret_variables
 
 Word: TypeAlias = str | os.PathLike[str]

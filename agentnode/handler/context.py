@@ -55,16 +55,16 @@ from agentnode.handler.workspaces import (
     restore_files,
     snapshot_files,
 )
-from agentnode.replay import signals as waiting
-from agentnode.replay.batches import burst_of
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import effect_of
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.events import Event, SleepOptions, WaitOptions
-from agentnode.replay.patches import patched
-from agentnode.replay.retries import Policy, current_policy
-from agentnode.replay.threads import BlockingCall
-from agentnode.replay.unawaited import ApprovalCoroutine, returns_coroutine
+from agentnode.replay.calls import signals as waiting
+from agentnode.replay.calls.batches import burst_of
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.events import Event, SleepOptions, WaitOptions
+from agentnode.replay.calls.patches import patched
+from agentnode.replay.calls.retry_policy import Policy, current_policy
+from agentnode.replay.calls.threads import BlockingCall
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.unawaited import ApprovalCoroutine, returns_coroutine
+from agentnode.replay.journal.call import effect_of
 from coord.client import Client, Published, TaskSpec
 from coord.client.shielding import shielded
 from coord.client.sync import Client as BlockingClient

@@ -7,7 +7,7 @@ from contextvars import ContextVar
 from functools import partial
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from coord.client.primitives.observers import on_grant
 from coord.client.serializer.doubts import on_doubt
 

@@ -22,14 +22,14 @@ from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import ReplayError, TaskCancelledError
-from agentnode.replay.calls import Kind
 from agentnode.replay.default import flow
 from agentnode.replay.default.hints import differ_in_unchanged_code
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.journal import Written
-from agentnode.replay.marks import checkpoint_mark
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.marks import checkpoint_mark
+from agentnode.replay.journal.store import Written
 from coord.client import Delivery
 from coord.client.durations import Duration
 from coord.client.journal_types import HINT_MARK

@@ -1,6 +1,6 @@
 """`ctx.lock`: a command that requests the lock, and a wait if the block is queued.
 
-`agentnode.replay.locks` releases it, and keeps a replay out of a block that has lost it."""
+`agentnode.replay.calls.locks` releases it, and keeps a replay out of a block that has lost it."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from agentnode.base.ports import JournalEntry
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, check_retry_ms
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.nondeterminism.values import thread_names
-from agentnode.replay.calls import LOCK, Call, Kind, wait_of
-from agentnode.replay.commands import command_of
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.locks import Block, Locks
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
-from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.replay.calls.commands import command_of
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.locks import Block, Locks
+from agentnode.replay.calls.threads import BlockingCall, OnLoop
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import LOCK, Call, Kind, wait_of
 from coord.client import Fence, InvalidArgumentError, LockNotAcquiredError
 from coord.client.journal_types import JournalCall
 from coord.client.primitives.grants import not_acquired

@@ -1,8 +1,8 @@
 """Messages in handlers: `ctx.send`, `broadcast`, `publish`, `receive`, `request` and `reply`.
 
-Sending is one command that carries its journal entry (`agentnode.replay.commands`). Receiving is a
-wait, which `agentnode.replay.waits` ends by moving a message into the journal. A request is both: a
-send, and a wait for the signal that carries the reply."""
+Sending is one command that carries its journal entry (`agentnode.replay.calls.commands`). Receiving
+is a wait, which `agentnode.replay.execution.waits` ends by moving a message into the journal. A
+request is both: a send, and a wait for the signal that carries the reply."""
 
 from __future__ import annotations
 
@@ -36,17 +36,17 @@ from agentnode.errors import (
     WaitTimeoutError,
     check_retry_ms,
 )
-from agentnode.replay import signals
-from agentnode.replay.batches import Burst, collect
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.commands import command_of, perform, perform_blocking
+from agentnode.replay.calls import signals
+from agentnode.replay.calls.batches import Burst, collect
+from agentnode.replay.calls.commands import command_of, perform, perform_blocking
+from agentnode.replay.calls.events import WaitOptions
+from agentnode.replay.calls.generated import read_stably
+from agentnode.replay.calls.threads import OnLoop
 from agentnode.replay.default.arguments import target_mark
-from agentnode.replay.events import WaitOptions
-from agentnode.replay.generated import read_stably
-from agentnode.replay.run import Run, Send
-from agentnode.replay.slots import Note, Slot
-from agentnode.replay.threads import OnLoop
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.run import Run, Send
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.slots import Note, Slot
 from coord.client import Published, TaskFailedError
 from coord.client.journal_types import UNOBSERVED_KEY, JournalCall
 from coord.client.mailboxes.calls import MessageCalls

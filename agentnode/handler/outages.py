@@ -1,8 +1,8 @@
 """Requests to an integrated service during its outage. This is not public API.
 
 A strict run retries a request that provably did nothing. Where the step can start over, the marked
-error leaves the step, so the step's own fallbacks come first, and `agentnode.replay.tries` runs it
-again. Everywhere else, the request is sent again in place."""
+error leaves the step, so the step's own fallbacks come first, and `agentnode.replay.calls.tries`
+runs it again. Everywhere else, the request is sent again in place."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from agentnode.base.outage import outage_pause_ms
 from agentnode.handler.adapters import state_of
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.postponing import can_postpone
-from agentnode.replay.retries import current_policy
-from agentnode.replay.scope import current_step
-from agentnode.replay.tries import waits_out_outages
+from agentnode.replay.calls.retry_policy import current_policy
+from agentnode.replay.calls.tries import waits_out_outages
+from agentnode.replay.execution.scope import current_step
 from coord.common import clock
 
 _CHECK_S: Final = 0.5  # a waiting thread notices a cancellation within this time

@@ -15,8 +15,8 @@ from typing import Final, Protocol, TypeVar
 from agentnode.base.held import HeldTask
 from agentnode.base.quota import when_room
 from agentnode.errors import PermanentError, TaskRestarting
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
 from coord.client import CoordError, Parent
 from coord.common.records import dataclass
 

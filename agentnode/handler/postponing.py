@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import NoReturn
 
 from agentnode.handler.base_context import BaseContext
-from agentnode.replay.scope import current_step
-from agentnode.replay.tries import OwnWait, Tries
-from agentnode.replay.tries import StepPostponed as StepPostponed  # noqa: PLC0414
-from agentnode.replay.tries import Suspend as Suspend  # noqa: PLC0414
+from agentnode.replay.calls.tries import OwnWait, Tries
+from agentnode.replay.calls.tries import StepPostponed as StepPostponed  # noqa: PLC0414
+from agentnode.replay.calls.tries import Suspend as Suspend  # noqa: PLC0414
+from agentnode.replay.execution.scope import current_step
 
 
 def _tries_of(ctx: BaseContext) -> Tries | None:

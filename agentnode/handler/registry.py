@@ -22,7 +22,7 @@ from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.ownership.owners import Owners, StoredName
 from agentnode.replay.default.program import source_mark
-from agentnode.replay.inputs.capture import Redact
+from agentnode.replay.journal.inputs.capture import Redact
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 from coord.client.serializer.dropping import dropped_fields, without_dropped

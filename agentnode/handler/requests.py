@@ -17,7 +17,7 @@ from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.charging import warn_uncounted
 from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
 from coord.client.journal_types import split_key
 from coord.common import clock
 

@@ -8,8 +8,8 @@ from agentnode.base.ports import ClaimedTask
 from agentnode.base.services import ContextServices
 from agentnode.handler.registry import Handler
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.journal import Journal
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.store import Journal
 from agentnode.replay.strict.records import uses_strict_rules
 from agentnode.replay.strict.run import StrictRun
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 
 from agentnode.handler.fetches import topics_of
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from coord.client import Client
 from coord.client.sync import Client as BlockingClient
 from coord.client.sync.by_hand.client import BlockingClient as BlockingBase

@@ -15,12 +15,12 @@ from typing import Any, Final
 from agentnode.errors import InsideStepError, NotConnectedError, PermanentError, TaskRestarting
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.locks import WorkspaceLock
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.dry_run import DryRun
-from agentnode.replay.lease_paths import WorkspacePath
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
-from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.threads import BlockingCall, OnLoop
+from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.lease_paths import WorkspacePath
 from agentnode.workspace import direct
 from agentnode.workspace.blocks import Opened, blocks_around, root_of
 from agentnode.workspace.dependencies import Patterns

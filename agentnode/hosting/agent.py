@@ -14,7 +14,7 @@ from agentnode.base.durations import Duration
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Handler, Registry, _RegistryHolder, checked_aliases, is_async
-from agentnode.replay.inputs.capture import checked_setting
+from agentnode.replay.journal.inputs.capture import checked_setting
 from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.declaring import declaration_of

@@ -12,8 +12,8 @@ from typing import Final
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.ports import ClaimedTask, JournalApi
 from agentnode.hosting.quiet import notify
-from agentnode.replay.calls import Kind
-from agentnode.replay.slots import Note, address_in, shortened
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.slots import Note, address_in, shortened
 from coord.client import JournalResult, JournalState, JournalWrite
 
 EFFECT_TIMEOUT_MS: Final = 300_000

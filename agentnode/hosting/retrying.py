@@ -13,7 +13,7 @@ from typing import Final
 
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.watching import Ref
-from agentnode.replay.raised import RETRY_CHILD_LEVEL
+from agentnode.replay.execution.escaping import RETRY_CHILD_LEVEL
 from coord.client import (
     Client,
     FailedPreconditionError,

@@ -16,9 +16,9 @@ from agentnode.base.services import ContextServices
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler
 from agentnode.handler.rules import shows_strict_rules
-from agentnode.replay.calls import Call
 from agentnode.replay.default.dry_run import DefaultDryRun
-from agentnode.replay.inputs.capture import input_of
+from agentnode.replay.journal.call import Call
+from agentnode.replay.journal.inputs.capture import input_of
 from agentnode.replay.strict.dry_run import StrictDryRun
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services

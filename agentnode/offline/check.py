@@ -22,7 +22,7 @@ from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from agentnode.ownership.declared import Declared
 from agentnode.releases.preview import Fallbacks
-from agentnode.replay.lease_paths import portable
+from agentnode.replay.journal.lease_paths import portable
 from agentnode.replay.strict.rules.state import STRICT_LEVEL
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
 from coord.client.journal_types import CHANGED_REASON

@@ -14,13 +14,13 @@ from agentnode.offline.attempt import Attempt, attempt, damaged
 from agentnode.offline.diffs import diff_of, value_in
 from agentnode.offline.leftovers import not_replayed
 from agentnode.offline.preview import no_handler
-from agentnode.replay.calls import Kind
 from agentnode.replay.default.changes.facts import function_of
 from agentnode.replay.default.dry_run import DefaultDryRun
-from agentnode.replay.dry_run import DryRun, Made
-from agentnode.replay.history import BACKOFF_KEY
-from agentnode.replay.lease_paths import portable, portable_bytes
-from agentnode.replay.slots import address_in
+from agentnode.replay.execution.dry_run import DryRun, Made
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.history import BACKOFF_KEY
+from agentnode.replay.journal.lease_paths import portable, portable_bytes
+from agentnode.replay.journal.slots import address_in
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs

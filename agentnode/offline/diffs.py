@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from agentnode.replay.lease_paths import portable
+from agentnode.replay.journal.lease_paths import portable
 
 _CONTEXT_LINES: Final = 2
 _COMPARED_LINES: Final = 1_000  # from the first difference on, since difflib is quadratic

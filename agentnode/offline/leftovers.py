@@ -19,11 +19,11 @@ from uuid import UUID
 import pydantic
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.calls import Call, Kind
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.dry_run import DefaultDryRun
-from agentnode.replay.dry_run import DryRun, Made
-from agentnode.replay.slots import address_in
+from agentnode.replay.execution.dry_run import DryRun, Made
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.slots import address_in
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client.journal_types import is_discarded
 from coord.client.runs.recordings import Recording

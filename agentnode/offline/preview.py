@@ -8,9 +8,9 @@ from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.offline.workspaces import conflict_in
-from agentnode.replay.calls import Kind
-from agentnode.replay.dry_run import DryRun
-from agentnode.replay.lease_paths import portable
+from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.lease_paths import portable
 from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.locks import open_blocks

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from agentnode.replay.dry_run import DryRun
+from agentnode.replay.execution.dry_run import DryRun
 from agentnode.workspace import viewing
 from agentnode.workspace.recovery import ConflictError, Recovery
 from coord.client import Client, CoordError

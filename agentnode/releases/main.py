@@ -24,8 +24,8 @@ from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.process import ERROR, PLAN, SOURCE
 from agentnode.releases.source import is_installed
-from agentnode.replay.lease_paths import original_folders, outcome_filters, portable
-from agentnode.replay.project_paths import ProjectPaths
+from agentnode.replay.journal.lease_paths import original_folders, outcome_filters, portable
+from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners import process_main
 from agentnode.runners.loading import load_registry
 

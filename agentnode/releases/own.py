@@ -22,7 +22,7 @@ from agentnode.releases.archive import (
     python_version,
 )
 from agentnode.releases.source import Source, entry_of, importable_name
-from agentnode.replay.project_paths import ProjectPaths
+from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners.in_process import RegistryRunner
 from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError

@@ -54,7 +54,7 @@ from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServ
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import composed, parts_of
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
 from coord.common.processes.following import wait_for_command, wait_for_guard, wait_for_pid

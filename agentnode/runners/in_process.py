@@ -54,11 +54,11 @@ from agentnode.handler.registry import (
 from agentnode.handler.results import Result
 from agentnode.handler.rules import new_run
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
-from agentnode.replay.branches import HANDLER_THREAD
-from agentnode.replay.generated import read_stably, read_stably_blocking
-from agentnode.replay.inputs.recorder import INPUTS_LEVEL
-from agentnode.replay.run import Run
-from agentnode.replay.unreadable import may_drop
+from agentnode.replay.calls.generated import read_stably, read_stably_blocking
+from agentnode.replay.execution.branches import HANDLER_THREAD
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.unreadable import may_drop
+from agentnode.replay.journal.inputs.recorder import INPUTS_LEVEL
 from agentnode.runners import sentinels
 from agentnode.runners.fingerprint import fingerprint_of
 from agentnode.runners.leftovers import warn_of_leftovers

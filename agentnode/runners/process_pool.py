@@ -23,7 +23,7 @@ from agentnode.base.ports import Charges, CoordError
 from agentnode.base.tracing import claim_for_subprocess
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
-from agentnode.replay.waits import Suspension, suspend
+from agentnode.replay.execution.waits import Suspension, suspend
 from agentnode.runners import process_protocol as wire
 from agentnode.runners import sentinels
 from agentnode.runners.in_process import RegistryRunner

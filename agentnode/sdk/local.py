@@ -23,9 +23,9 @@ from agentnode.base.ports import (
 from agentnode.errors import NotConnectedError
 from agentnode.handler.context import AsyncTaskContext, ContextServices, TaskContext
 from agentnode.handler.workflow_input import Page
-from agentnode.replay.calls import wait_of
-from agentnode.replay.events import Event, SleepOptions, WaitOptions, duration_of, event_of
-from agentnode.replay.run import Run
+from agentnode.replay.calls.events import Event, SleepOptions, WaitOptions, duration_of, event_of
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.call import wait_of
 from agentnode.replay.strict.run import StrictRun
 from coord.client import Client
 from coord.client.journal_types import split_key

@@ -15,8 +15,8 @@ import pydantic
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.errors import check_retry_ms
-from agentnode.replay.output import CHAT_LABEL
-from agentnode.replay.retries import Retry as Retry  # noqa: PLC0414
+from agentnode.replay.calls.retry_policy import Retry as Retry  # noqa: PLC0414
+from agentnode.replay.execution.output import CHAT_LABEL
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, is_debounce_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value

@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from enum import Enum
 from typing import Any, Final, Protocol
 
-from agentnode.replay.lease_paths import LOOK_EVENT, MARK
+from agentnode.replay.journal.lease_paths import LOOK_EVENT, MARK
 from coord.client.files.tree import parents_of
 
 

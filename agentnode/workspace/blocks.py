@@ -6,8 +6,8 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agentnode.replay.lease_paths import leaf_of
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.lease_paths import leaf_of
 
 
 class Opened(NamedTuple):

@@ -11,7 +11,7 @@ from typing import Final
 from weakref import WeakKeyDictionary, finalize
 
 from agentnode.errors import PermanentError
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from coord.client.files.directory import remove_tree
 
 _directories: Final[WeakKeyDictionary[Run, Path]] = WeakKeyDictionary()

@@ -23,7 +23,7 @@ import pydantic
 
 from agentnode.base.work.trees import hang_up
 from agentnode.errors import PermanentError
-from agentnode.replay.lease_paths import BASE_VARIABLE, NAME, base_directory
+from agentnode.replay.journal.lease_paths import BASE_VARIABLE, NAME, base_directory
 from coord.client.files.directory import Limits, remove_tree
 from coord.common import clock
 

@@ -21,13 +21,13 @@ from agentnode.base.outcome import HeldBackError, ReplayAgainError
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.work.activity import current_work
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, name_of
-from agentnode.replay.history import aside_key
-from agentnode.replay.lease_paths import BASE_VARIABLE, MARK
-from agentnode.replay.run import Run
-from agentnode.replay.scope import Scope, current_step
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import Scope, current_step
+from agentnode.replay.journal.call import Call, name_of
+from agentnode.replay.journal.history import aside_key
+from agentnode.replay.journal.lease_paths import BASE_VARIABLE, MARK
+from agentnode.replay.journal.slots import Slot
 from agentnode.workspace import access, groups, step_threads
 from agentnode.workspace.access import Use
 from agentnode.workspace.blocks import blocks_around

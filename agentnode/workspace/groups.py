@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from agentnode.base.outcome import ReplayAgainError
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import RetryLater
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.journal import Written
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.store import Written
 from agentnode.workspace.access import Footprint
 from agentnode.workspace.recovery import is_directory
 from agentnode.workspace.workspace import Workspace

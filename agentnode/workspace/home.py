@@ -19,8 +19,8 @@ from typing import Final, NoReturn
 
 from agentnode.base.outcome import HeldBackError, ReplayAgainError
 from agentnode.base.work.activity import pause
-from agentnode.replay.lease_paths import BASE_VARIABLE, leaf_of
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.lease_paths import BASE_VARIABLE, leaf_of
 from agentnode.workspace.disk import LeaseDirectory, neighbour_of, rename
 from agentnode.workspace.open_files import OpenFile, open_files
 from coord.client.blobs.chunks import off_loop

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay.lease_paths import Directories
+from agentnode.replay.journal.lease_paths import Directories
 from agentnode.workspace.groups import Ending
 from agentnode.workspace.step import Step
 from agentnode.workspace.workspace import Workspace, described

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from agentnode.errors import PermanentError
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from coord.client import Fence, NotFoundError, PermissionDeniedError
 from coord.client.blobs.links import link_blobs
 from coord.client.erasure.writers import ThreadWriter

@@ -12,9 +12,9 @@ from functools import partial
 from pathlib import Path
 
 from agentnode.base.ports import JournalState, JournalWrite
-from agentnode.replay.history import aside_key
-from agentnode.replay.lease_paths import STABLE_PATHS_LEVEL
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.history import aside_key
+from agentnode.replay.journal.lease_paths import STABLE_PATHS_LEVEL
 from agentnode.workspace import dependencies
 from coord.client.blobs.chunks import off_loop
 

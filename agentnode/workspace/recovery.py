@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.history import History
-from agentnode.replay.marks import digest
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import digest
 from coord.client.files.commits import Commit, Member, Outcomes, commits_in
 from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.tree import Blobs, Changes, Entry, Tree, diff, is_same, parents_of

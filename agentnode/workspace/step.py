@@ -9,10 +9,10 @@ from typing import Any, Final, Protocol
 
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import JournalWrite
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.journal import OnWritten, Written
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.slots import Slot
+from agentnode.replay.journal.store import OnWritten, Written
 from agentnode.workspace import access
 from agentnode.workspace.access import Footprint
 from agentnode.workspace.groups import Ending
@@ -39,7 +39,7 @@ class Coordinator(access.Watcher, Protocol):
 
 
 class Step:
-    """The part that files have in one step or effect: see `agentnode.replay.run.StepFiles`."""
+    """The part that files have in one step or effect: see `StepFiles`."""
 
     def __init__(
         self, files: Coordinator, call: Call, slot: Slot, origin: Origin, outer: Step | None

@@ -12,7 +12,7 @@ import weakref
 from typing import Final
 
 from agentnode.base.spending import knows_its_step
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
 from agentnode.workspace.access import current_watcher
 
 _started: Final[weakref.WeakSet[threading.Thread]] = weakref.WeakSet()

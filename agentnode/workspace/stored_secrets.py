@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from coord.client.blobs.chunks import off_loop
 from coord.client.files.tree import PIECE_BYTES, Changes, Entry, Tree
 from coord.client.serializer.environment import secret_variables

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.history import History
-from agentnode.replay.slots import Note
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.slots import Note
 from agentnode.replay.strict.records import uses_strict_rules
 from agentnode.replay.strict.revoking import Revocations
 from agentnode.workspace.recovery import Recovery

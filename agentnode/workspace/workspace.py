@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 
 from agentnode.base.outcome import ReplayAgainError
 from agentnode.errors import ReplayError, RetryLater
-from agentnode.replay.journal import insist
-from agentnode.replay.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.lease_paths import MARK_BYTES, STABLE_PATHS_LEVEL
+from agentnode.replay.journal.store import insist
 from agentnode.workspace import dependencies
 from agentnode.workspace.background import Background
 from agentnode.workspace.dependencies import Patterns

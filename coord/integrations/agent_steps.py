@@ -28,7 +28,7 @@ from agentnode.handler.adapters import (
     state_of,
     with_input,
 )
-from agentnode.replay.chat import mark_text, shows_reasoning
+from agentnode.replay.calls.chat import mark_text, shows_reasoning
 from coord.client.runs.inputs import bare_name
 
 _MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes

@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, cast
 
-from agentnode.replay.branches import TaskCreator
+from agentnode.replay.execution.branches import TaskCreator
 
 _CLIENTS: Final = "coord.client."  # their tasks live as long as the client, whoever has called it
 # The type of the coroutine with which the event loop closes a generator that was left half-way.

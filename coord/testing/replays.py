@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Unhandled
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.services import Observation
-from agentnode.replay.lease_paths import portable_bytes
+from agentnode.replay.journal.lease_paths import portable_bytes
 from coord.client.journal_types import HINT_MARK
 
 _SHOWN_BYTES = 60

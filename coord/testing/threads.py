@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from agentnode.replay.scope import current_step, inherit_step
+from agentnode.replay.execution.scope import current_step, inherit_step
 from coord.client.primitives.observers import on_grant
 from coord.common.tracing.active import active_tracer
 from coord.testing.transport import InMemoryChannel, Pairs

@@ -374,6 +374,7 @@ FOLDER_ORDER = {
         "ownership",
         "base",
     ),
+    "agentnode.replay": ("default", "strict", "calls", "execution", "journal"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {
@@ -577,10 +578,10 @@ def test_imports_between_folders_run_one_way(package: str) -> None:
 @pytest.mark.parametrize(
     ("package", "lower", "higher"),
     [
-        ("agentnode", "agentnode.replay.journal", "agentnode.worker.heartbeat"),
+        ("agentnode", "agentnode.replay.journal.store", "agentnode.worker.heartbeat"),
         ("agentnode", "agentnode.sdk.agent", "agentnode.hosting.host"),
         ("agentnode", "agentnode.runners.loading", "agentnode.hosting.agent"),
-        ("agentnode", "agentnode.errors", "agentnode.replay.calls"),
+        ("agentnode", "agentnode.errors", "agentnode.replay.journal.call"),
         ("agentnode", "agentnode.process.app", "agentnode"),
         ("coord.core", "coord.core.tasks.tables", "coord.core.boards.store"),
         ("coord.core", "coord.core.explain.task", "coord.core.domains"),

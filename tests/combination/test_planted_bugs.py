@@ -172,7 +172,7 @@ BUGS = {
     ),
     "a_step_is_tried_as_its_policy_says": (
         "submit+retrying+strict+crash",
-        "agentnode.replay.tries.aside_key",
+        "agentnode.replay.calls.tries.aside_key",
         lambda original, *args: original(*args) + uuid4().hex,  # a replay finds no earlier try
     ),
     "a_lock_protects_its_block": (

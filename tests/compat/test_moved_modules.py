@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from agentnode.replay.snapshots import loaded
+from agentnode.replay.journal.exception_data import loaded
 from coord.common.moved import current_path
 from tests.support.old_build import ROOT
 

@@ -17,7 +17,7 @@ import pytest
 import agentnode
 import coord.client
 from agentnode import AsyncTaskContext, Registry, TaskContext, WorkerConfig
-from agentnode.replay.calls import effect_of
+from agentnode.replay.journal.call import effect_of
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.localcluster.cluster import DEFAULT_BASE_PORT
 from coord.localcluster.dev import DEFAULT_NODES

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from agentnode.replay.default import marking
-from agentnode.replay.marks import Hints
-from agentnode.replay.slots import Address, Note
+from agentnode.replay.journal.marks import Hints
+from agentnode.replay.journal.slots import Address, Note
 from coord.client.journal import Journal
 from coord.client.journal_types import HINT_MARK
 from tests.edit_search.search import Search, programs

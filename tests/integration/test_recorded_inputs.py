@@ -10,7 +10,7 @@ from tests.support.backup_files import restore_into
 from tests.support.disk_nodes import DiskNodes
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
-from tests.unit.testing.test_record_inputs import noise
+from tests.unit.agentnode.replay.test_record_inputs import noise
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

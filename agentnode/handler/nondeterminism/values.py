@@ -16,12 +16,12 @@ from uuid import UUID, uuid4
 from weakref import WeakValueDictionary
 
 from agentnode.errors import PermanentError
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, step_of
-from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.threads import BlockingCall, OnLoop
 from agentnode.replay.default.hints import Describer, code_of
-from agentnode.replay.run import Run
-from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.call import Call, step_of
 from coord.common import clock
 
 _T = TypeVar("_T")

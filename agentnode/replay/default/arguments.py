@@ -15,16 +15,16 @@ from itertools import islice
 from types import FunctionType
 from typing import Any, Final
 
-from agentnode.replay.calls import Call, Kind, is_decision
 from agentnode.replay.default.hints import code_of
-from agentnode.replay.functions import (
+from agentnode.replay.journal.argument_hashes import given_fields, has_fields
+from agentnode.replay.journal.call import Call, Kind, is_decision
+from agentnode.replay.journal.functions import (
     given_values,
     inner_function,
     is_of_application,
     parameter_name,
 )
-from agentnode.replay.identities import given_fields, has_fields
-from agentnode.replay.marks import SCALARS, digest
+from agentnode.replay.journal.marks import SCALARS, digest
 
 _MAX_ARGUMENTS: Final = 32
 _ARGUMENT_CHARS: Final = 2

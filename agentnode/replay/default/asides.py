@@ -10,9 +10,6 @@ from typing import Any, NoReturn, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalWrite
-from agentnode.replay import snapshots
-from agentnode.replay.blocking import busy_branches
-from agentnode.replay.calls import Call, Kind
 from agentnode.replay.default import flow
 from agentnode.replay.default.arguments import captured_values, public_attributes
 from agentnode.replay.default.branches import HintedBranches
@@ -23,16 +20,19 @@ from agentnode.replay.default.mutations import (
     OverwrittenError,
     UnstorableError,
 )
-from agentnode.replay.functions import (
+from agentnode.replay.execution.blocking import busy_branches
+from agentnode.replay.execution.order import Order
+from agentnode.replay.journal import exception_data
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.functions import (
     given_values,
     inner_function,
     is_of_application,
     parameter_name,
 )
-from agentnode.replay.history import Aside, History
-from agentnode.replay.marks import hints_text
-from agentnode.replay.order import Order
-from agentnode.replay.slots import WAITS_LEVEL, Slot
+from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.journal.marks import hints_text
+from agentnode.replay.journal.slots import WAITS_LEVEL, Slot
 from coord.client.serializer.environment import is_from_environment
 
 _MAX_BRANCHES = 256
@@ -65,8 +65,8 @@ def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[
         values = [] if found is None else json.loads(found.outcome)
         for (model, name), (recorded_name, data) in zip(call.generated, values, strict=False):
             is_secret = is_from_environment(getattr(model, name))  # release 0.5.0 recorded those
-            if name == recorded_name and snapshots.is_complete(data) and not is_secret:
-                vars(model)[name] = snapshots.restore(data, name, run.lost)
+            if name == recorded_name and exception_data.is_complete(data) and not is_secret:
+                vars(model)[name] = exception_data.restore(data, name, run.lost)
                 run.warn_once(
                     "generated",
                     f"{type(model).__name__}.{name} gets its recorded value back only at {call}, so"
@@ -82,7 +82,7 @@ def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[
 
 
 def _snapshot_unless_secret(value: object) -> Any:
-    return snapshots.OMITTED if is_from_environment(value) else snapshots.snapshot(value)
+    return exception_data.OMITTED if is_from_environment(value) else exception_data.snapshot(value)
 
 
 class Given:

@@ -9,7 +9,6 @@ import threading
 from types import FrameType
 from typing import Any
 
-from agentnode.replay.branches import THREAD, Branch, Branches, Origin
 from agentnode.replay.default.hints import (
     Describer,
     branch_hint,
@@ -18,8 +17,9 @@ from agentnode.replay.default.hints import (
     outermost_code,
     stable_part,
 )
-from agentnode.replay.marks import Hints
-from agentnode.replay.scope import Scope, current_step
+from agentnode.replay.execution.branches import THREAD, Branch, Branches, Origin
+from agentnode.replay.execution.scope import Scope, current_step
+from agentnode.replay.journal.marks import Hints
 
 
 class HintedBranches(Branches):

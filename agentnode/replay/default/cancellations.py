@@ -8,14 +8,14 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay import timeouts
-from agentnode.replay.blocking import busy_branches
-from agentnode.replay.branches import Branch
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.marks import hints_in, scope_in
-from agentnode.replay.order import Turn
-from agentnode.replay.run import Run
-from agentnode.replay.slots import Recorded, Slot, address_in
+from agentnode.replay.execution import timeouts
+from agentnode.replay.execution.blocking import busy_branches
+from agentnode.replay.execution.branches import Branch
+from agentnode.replay.execution.order import Turn
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.marks import hints_in, scope_in
+from agentnode.replay.journal.slots import Recorded, Slot, address_in
 
 _PATIENCE_S: Final = 1.0  # for a recorded cancellation, on top of the time that it took before
 _POLL_S: Final = 0.01

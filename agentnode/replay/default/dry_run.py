@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.calls import Kind
 from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.run import DefaultRun
-from agentnode.replay.dry_run import DryRun
-from agentnode.replay.marks import scope_mark
+from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.marks import scope_mark
 
 
 class DefaultDryRun(DryRun, DefaultRun):

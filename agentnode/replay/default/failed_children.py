@@ -3,7 +3,7 @@
 After a retry of the task, a failed child runs again when the replay needs its result. That must not
 happen once the handler has caught the failure and made another call, such as a paid fallback. Such
 a failure is *handled*. If it escapes the handler after all, the next replay shows whether those
-calls forbid a retry: see `agentnode.replay.raised`."""
+calls forbid a retry: see `agentnode.replay.execution.escaping`."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from typing import Final
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
-from agentnode.replay.history import DROP_KEY, History
-from agentnode.replay.journal import Journal
-from agentnode.replay.raised import RETRY_CHILD_LEVEL, child_in
-from agentnode.replay.slots import Note, address_in
+from agentnode.replay.execution.escaping import RETRY_CHILD_LEVEL, child_in
+from agentnode.replay.journal.history import DROP_KEY, History
+from agentnode.replay.journal.slots import Note, address_in
+from agentnode.replay.journal.store import Journal
 from coord.client.journal_types import CHILD_FOLLOW_UP
 
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)

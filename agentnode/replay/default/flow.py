@@ -15,10 +15,10 @@ from collections.abc import Iterable, Sequence
 from types import CodeType, FrameType
 from typing import Any, Final, NamedTuple, cast
 
-from agentnode.replay.blocking import suspended_frames
-from agentnode.replay.branches import Branch, Branches
 from agentnode.replay.default.hints import code_of
 from agentnode.replay.default.program import Program, Reach
+from agentnode.replay.execution.blocking import suspended_frames
+from agentnode.replay.execution.branches import Branch, Branches
 
 # The code that starts a handler, a branch or a thread.
 _RUNTIME: Final = (

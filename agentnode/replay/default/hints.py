@@ -18,8 +18,8 @@ from typing import Any, Final
 import pydantic
 
 from agentnode.replay.default import stamps
-from agentnode.replay.lease_paths import portable
-from agentnode.replay.marks import SCALARS, digest
+from agentnode.replay.journal.lease_paths import portable
+from agentnode.replay.journal.marks import SCALARS, digest
 
 _CODE_CHARS: Final = 4
 _FRAME_CHARS: Final = _CODE_CHARS + 3
@@ -31,9 +31,9 @@ _LIBRARIES: Final = ("agentnode.", "coord.", "asyncio.", "contextlib.")
 # A call site ends where the handler, a branch, a thread or the enclosing step was entered.
 _ENTRY_POINTS: Final = (
     "agentnode.runners.in_process.",
-    "agentnode.replay.calls.",
-    "agentnode.replay.coroutines.",
-    "agentnode.replay.threads.",
+    "agentnode.replay.journal.call.",
+    "agentnode.replay.calls.coroutines.",
+    "agentnode.replay.calls.threads.",
     "asyncio.base_events.",
     "asyncio.events.",
     "asyncio.runners.",

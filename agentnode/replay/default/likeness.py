@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from agentnode.replay.default.arguments import captured_values, sampled_text
 from agentnode.replay.default.mutations import IMMUTABLE
-from agentnode.replay.identities import all_fields, has_fields
-from agentnode.replay.marks import SCALARS, digest
+from agentnode.replay.journal.argument_hashes import all_fields, has_fields
+from agentnode.replay.journal.marks import SCALARS, digest
 
 _MAX_VALUES: Final = 1_000  # that are examined in one search
 _MAX_DEPTH: Final = 3  # of functions that wrap each other

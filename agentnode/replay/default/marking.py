@@ -7,8 +7,6 @@ from collections.abc import Container
 from types import FunctionType
 from typing import Final
 
-from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call, Kind, name_of, step_word, wait_words
 from agentnode.replay.default import flow
 from agentnode.replay.default.arguments import (
     argument_marks,
@@ -18,8 +16,10 @@ from agentnode.replay.default.arguments import (
 )
 from agentnode.replay.default.hints import Describer, code_of
 from agentnode.replay.default.program import Program
-from agentnode.replay.functions import inner_function, is_of_application
-from agentnode.replay.marks import (
+from agentnode.replay.execution.branches import Branches, Origin
+from agentnode.replay.journal.call import Call, Kind, name_of, step_word, wait_words
+from agentnode.replay.journal.functions import inner_function, is_of_application
+from agentnode.replay.journal.marks import (
     AFTER_SAVE,
     ATOMIC,
     IN_LOOP,
@@ -34,7 +34,7 @@ from agentnode.replay.marks import (
     marks_in,
     scope_mark,
 )
-from agentnode.replay.slots import Slot
+from agentnode.replay.journal.slots import Slot
 
 MAX_FUNCTION_CHARS: Final = 100
 _VALUES: Final = "ctx."  # begins the names of ctx.now, ctx.uuid and ctx.random

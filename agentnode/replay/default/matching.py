@@ -15,11 +15,11 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import ClaimedTask, JournalState
 from agentnode.errors import ReplayError
-from agentnode.replay.calls import Call, Kind, legacy_identities
 from agentnode.replay.default.hints import Code, differ_in_unchanged_code, stable_part
-from agentnode.replay.history import History
-from agentnode.replay.marks import Hints, marks_in
-from agentnode.replay.slots import WAITS_LEVEL, Address, Slot, address_in, shortened
+from agentnode.replay.journal.call import Call, Kind, legacy_identities
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import Hints, marks_in
+from agentnode.replay.journal.slots import WAITS_LEVEL, Address, Slot, address_in, shortened
 
 _ONCE: Final = (1, 1, 1, 1, 1, 1)
 

@@ -17,12 +17,12 @@ from operator import is_
 from typing import Any, Final
 
 from agentnode.errors import PermanentError
-from agentnode.replay import snapshots
 from agentnode.replay.default.arguments import plain_text
 from agentnode.replay.default.redaction import redacted, with_secrets
-from agentnode.replay.identities import has_fields
-from agentnode.replay.marks import digest
-from agentnode.replay.outcomes import decode_outcome, encode_outcome
+from agentnode.replay.journal import exception_data
+from agentnode.replay.journal.argument_hashes import has_fields
+from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.outcomes import decode_outcome, encode_outcome
 
 IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _MAX_CONTAINERS: Final = 256  # for each value
@@ -141,9 +141,9 @@ class Containers:
         if tag == "item":
             return old[content]
         if tag == "data":
-            return snapshots.restore(content, "the value", _lost)
+            return exception_data.restore(content, "the value", _lost)
         if tag == "model":
-            kind = snapshots.loaded(content[0]) or _lost(f"class {content[0]}")
+            kind = exception_data.loaded(content[0]) or _lost(f"class {content[0]}")
             return decode_outcome(content[1].encode(), kind, content[0])
         parts = [self._restored(one, old) for one in content]
         return {"list": list, "tuple": tuple, "dict": dict}[tag](parts)
@@ -240,7 +240,7 @@ def _stored(value: Any, known: dict[int, str], places: dict[int, int]) -> list[A
         parts = value.items() if kind is dict else value
         return [kind.__name__, [_stored(one, known, places) for one in parts]]
     if not has_fields(value):
-        return ["data", snapshots.as_data(value)]
-    if snapshots.loaded(name := snapshots.name_of(kind)) is not kind:
+        return ["data", exception_data.as_data(value)]
+    if exception_data.loaded(name := exception_data.name_of(kind)) is not kind:
         raise TypeError(f"{kind.__qualname__} is not defined at the top level of a module")
     return ["model", [name, encode_outcome(value, kind, name).decode()]]

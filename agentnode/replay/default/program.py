@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from agentnode.replay.default import stamps
 from agentnode.replay.default.hints import Code, code_of, frames_of
-from agentnode.replay.marks import digest
+from agentnode.replay.journal.marks import digest
 
 _OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = (sysconfig.get_path("stdlib"), "<frozen")

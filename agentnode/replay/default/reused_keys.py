@@ -11,7 +11,6 @@ from types import FunctionType, MethodType
 from typing import Any, Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay.calls import Call, Kind, name_of
 from agentnode.replay.default.arguments import (
     captured_values,
     plain_text,
@@ -20,11 +19,17 @@ from agentnode.replay.default.arguments import (
 )
 from agentnode.replay.default.hints import code_of
 from agentnode.replay.default.mutations import IMMUTABLE
-from agentnode.replay.functions import given_values, inner_function, key_parameter, takes_key
-from agentnode.replay.history import History
-from agentnode.replay.identities import all_fields, has_fields
-from agentnode.replay.marks import digest
-from agentnode.replay.slots import shortened
+from agentnode.replay.journal.argument_hashes import all_fields, has_fields
+from agentnode.replay.journal.call import Call, Kind, name_of
+from agentnode.replay.journal.functions import (
+    given_values,
+    inner_function,
+    key_parameter,
+    takes_key,
+)
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.slots import shortened
 
 _DERIVED: Final = re.compile(r" \([\w+/]{12}\)$")
 _ANONYMOUS: Final = "?"  # begins the digest of a lambda without values, which may be any call

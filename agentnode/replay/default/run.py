@@ -13,8 +13,6 @@ from agentnode.base.outcome import Done, Outcome, Restarted, Unhandled, bounded
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.base.services import ContextServices
 from agentnode.errors import ReplayError, TaskSuspended
-from agentnode.replay.branches import Branch, Origin
-from agentnode.replay.calls import Call, Kind, name_of, step_of
 from agentnode.replay.default import asides
 from agentnode.replay.default.arguments import has_own_key
 from agentnode.replay.default.branches import HintedBranches
@@ -35,12 +33,14 @@ from agentnode.replay.default.hints import Describer
 from agentnode.replay.default.marking import Marker
 from agentnode.replay.default.matching import Knowledge, Matcher, Request
 from agentnode.replay.default.reused_keys import ReusedKeys
-from agentnode.replay.history import BACKOFF_KEY, History, failure_id
-from agentnode.replay.marks import Hints, marks_in
-from agentnode.replay.outcomes import lost_fields
-from agentnode.replay.run import Expired, Run
-from agentnode.replay.scope import Given, Scope
-from agentnode.replay.slots import WAITS_LEVEL, Slot, shortened
+from agentnode.replay.execution.branches import Branch, Origin
+from agentnode.replay.execution.run import Expired, Run
+from agentnode.replay.execution.scope import Given, Scope
+from agentnode.replay.journal.call import Call, Kind, name_of, step_of
+from agentnode.replay.journal.history import BACKOFF_KEY, History, failure_id
+from agentnode.replay.journal.marks import Hints, marks_in
+from agentnode.replay.journal.outcomes import lost_fields
+from agentnode.replay.journal.slots import WAITS_LEVEL, Slot, shortened
 
 _NO_HINTS: Final = Hints()
 _RERUN_DISCARDS: Final = ". --rerun discards it"

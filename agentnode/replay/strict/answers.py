@@ -14,9 +14,9 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from agentnode.replay.branches import Branch
-from agentnode.replay.failures import chain_of
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import Branch
+from agentnode.replay.journal.exceptions import chain_of
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.threads.futures import WatchedFuture
 
 

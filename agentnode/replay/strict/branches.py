@@ -13,13 +13,13 @@ from functools import lru_cache, partial
 from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, Final
 
-from agentnode.replay import timeouts
-from agentnode.replay.blocking import is_joining, is_sleeping, suspended_frames
-from agentnode.replay.branches import THREAD, Branch, Branches
-from agentnode.replay.marks import digest
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution import timeouts
+from agentnode.replay.execution.blocking import is_joining, is_sleeping, suspended_frames
+from agentnode.replay.execution.branches import THREAD, Branch, Branches
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.execution.tracers import is_tracer
+from agentnode.replay.journal.marks import digest
 from agentnode.replay.strict.tasks import Batch, as_completed_in, numbered_task
-from agentnode.replay.tracers import is_tracer
 
 _POOL: Final = "concurrent.futures.thread"
 _IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")

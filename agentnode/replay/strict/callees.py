@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from types import MethodType
 from typing import Any, Final
 
-from agentnode.replay.lease_paths import may_have_paths
+from agentnode.replay.journal.lease_paths import may_have_paths
 from agentnode.replay.strict.data import (
     TRACEBACK_BYTES,
     Data,

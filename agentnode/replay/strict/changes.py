@@ -15,10 +15,10 @@ from types import CellType, SimpleNamespace
 from typing import Any, Final
 
 from agentnode.base.ports import JournalWrite
-from agentnode.replay.calls import Call
-from agentnode.replay.functions import inner_function, parameter_name
-from agentnode.replay.identities import has_fields
-from agentnode.replay.slots import Slot
+from agentnode.replay.journal.argument_hashes import has_fields
+from agentnode.replay.journal.call import Call
+from agentnode.replay.journal.functions import inner_function, parameter_name
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.callees import image_of_owner
 from agentnode.replay.strict.containers import content_of, is_container, state_of

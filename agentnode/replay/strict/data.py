@@ -43,9 +43,9 @@ import msgpack
 import pydantic
 
 from agentnode.base.outcome import text_of
-from agentnode.replay.failures import type_name
-from agentnode.replay.lease_paths import MARK, portable
-from agentnode.replay.marks import SCALARS
+from agentnode.replay.journal.exceptions import type_name
+from agentnode.replay.journal.lease_paths import MARK, portable
+from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
 from agentnode.replay.strict.lists import MIN_ITEMS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agentnode.replay.dry_run import DryRun, Made
-from agentnode.replay.marks import scope_mark
+from agentnode.replay.execution.dry_run import DryRun, Made
+from agentnode.replay.journal.marks import scope_mark
 from agentnode.replay.strict.records import Stored
 from agentnode.replay.strict.run import StrictRun
 

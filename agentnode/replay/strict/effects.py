@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.replay.calls import Call
-from agentnode.replay.marks import Hints
+from agentnode.replay.journal.call import Call
+from agentnode.replay.journal.marks import Hints
 from agentnode.replay.strict.identity import code_of
 
 

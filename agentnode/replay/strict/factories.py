@@ -15,8 +15,8 @@ from weakref import WeakValueDictionary
 
 import pydantic
 
-from agentnode.replay.marks import SCALARS
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from coord.client.serializer.generated import EMPTY_FACTORIES
 

@@ -16,11 +16,11 @@ from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalWrite
 from agentnode.base.services import ContextServices
 from agentnode.errors import TaskSuspended
-from agentnode.replay import calls
-from agentnode.replay.branches import THREAD, Branch, Origin
-from agentnode.replay.journal import Journal, Written
-from agentnode.replay.order import Order, Turn
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import THREAD, Branch, Origin
+from agentnode.replay.execution.order import Order, Turn
+from agentnode.replay.journal import call as calls
+from agentnode.replay.journal.slots import Slot
+from agentnode.replay.journal.store import Journal, Written
 from agentnode.replay.strict.branches import Activity, NumberedBranches
 from agentnode.replay.strict.judge import Call, Difference, Judge, Record
 from agentnode.replay.strict.records import Past, Remark, Stored

@@ -18,13 +18,13 @@ import pydantic_core
 
 from agentnode.base.mistakes import missing_function, not_a_function
 from agentnode.errors import PermanentError
-from agentnode.replay.calls import CHILD, Call, Kind, check_key, is_decision, name_of
-from agentnode.replay.functions import inner_function, key_parameter, takes_key
-from agentnode.replay.history import History
-from agentnode.replay.marks import Hints, digest, scope_in
-from agentnode.replay.outcomes import return_type
-from agentnode.replay.scope import current_step
-from agentnode.replay.slots import Address, Slot, shortened
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import CHILD, Call, Kind, check_key, is_decision, name_of
+from agentnode.replay.journal.functions import inner_function, key_parameter, takes_key
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import Hints, digest, scope_in
+from agentnode.replay.journal.outcomes import return_type
+from agentnode.replay.journal.slots import Address, Slot, shortened
 from agentnode.replay.strict import factories
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.callees import Callee

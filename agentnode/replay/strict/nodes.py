@@ -11,10 +11,10 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.history import Aside, History
-from agentnode.replay.marks import Hints, digest
-from agentnode.replay.slots import Address, Slot
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.journal.marks import Hints, digest
+from agentnode.replay.journal.slots import Address, Slot
 from agentnode.replay.strict.data import within
 from agentnode.replay.strict.records import name_and_data
 

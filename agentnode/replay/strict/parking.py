@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from agentnode.replay.calls import APPROVAL, CHILD, Kind
+from agentnode.replay.journal.call import APPROVAL, CHILD, Kind
 from agentnode.replay.strict.changes import described
 from agentnode.replay.strict.data import Data
 from agentnode.replay.strict.gate import Visit

@@ -1,6 +1,6 @@
 """The format of a strict journal, and the records that it gives the judge.
 
-Keys have the form that `agentnode.replay.slots` describes. A strict run fills the hints with
+Keys have the form that `journal/slots.py` describes. A strict run fills the hints with
 
     site      what the branches of a fan-out share: the number of events before they began, and
               "-" with a digest of the name of the function that the handler started for them
@@ -21,10 +21,10 @@ from enum import StrEnum
 from typing import Any, Final
 
 from agentnode.base.ports import Handover, JournalEntry, JournalState, JournalWrite
-from agentnode.replay.calls import APPROVAL, CHILD, Kind, is_decision
-from agentnode.replay.history import Aside, History, aside_key
-from agentnode.replay.marks import Hints, hints_in, marks_in, scope_mark
-from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
+from agentnode.replay.journal.call import APPROVAL, CHILD, Kind, is_decision
+from agentnode.replay.journal.history import Aside, History, aside_key
+from agentnode.replay.journal.marks import Hints, hints_in, marks_in, scope_mark
+from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from agentnode.replay.strict.judge import Notes, Record, Standing
 from coord.client.journal_types import (
     ASIDE_KEY,

@@ -12,7 +12,7 @@ import json
 from collections.abc import Sequence
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.history import DROP_KEY
+from agentnode.replay.journal.history import DROP_KEY
 from agentnode.replay.strict.records import Past, Remark
 
 

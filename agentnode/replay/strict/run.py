@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
 from agentnode.base.ports import JournalState, JournalWrite
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.functions import inner_function, is_of_application
-from agentnode.replay.marks import Hints, Marks, hints_text, scope_mark
-from agentnode.replay.scope import Scope, current_step
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.scope import Scope, current_step
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.functions import inner_function, is_of_application
+from agentnode.replay.journal.marks import Hints, Marks, hints_text, scope_mark
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.data import OWNER
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.judge import Standing

@@ -10,9 +10,9 @@ import zlib
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from agentnode.replay.branches import Branch
-from agentnode.replay.calls import Call
-from agentnode.replay.functions import inner_function
+from agentnode.replay.execution.branches import Branch
+from agentnode.replay.journal.call import Call
+from agentnode.replay.journal.functions import inner_function
 from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.data import ATTRIBUTE
 from agentnode.replay.strict.gate import Visit

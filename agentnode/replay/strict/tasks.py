@@ -14,9 +14,9 @@ from operator import attrgetter
 from types import FrameType
 from typing import Any, Final
 
+from agentnode.replay.execution.tracers import unwrapped
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.data import Reader, UnusableError
-from agentnode.replay.tracers import unwrapped
 
 _AS_COMPLETED: Final = asyncio.as_completed.__code__
 _GATHER: Final = asyncio.gather.__code__

@@ -21,7 +21,7 @@ from agentnode.base.outcome import (
 )
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.replay.run import Run
+from agentnode.replay.execution.run import Run
 from agentnode.sdk.middleware.calls import WrappedBlockingCall, WrappedCall
 from agentnode.sdk.middleware.chain import Chain, Interrupted
 from agentnode.sdk.middleware.layers import set_since

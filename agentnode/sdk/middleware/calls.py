@@ -11,11 +11,11 @@ from contextlib import ExitStack
 from typing import Any
 
 from agentnode.base.ports import JournalEntry
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.slots import Recorded
-from agentnode.replay.threads import BlockingCall
-from agentnode.replay.tries import Tries
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.calls.threads import BlockingCall
+from agentnode.replay.calls.tries import Tries
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.slots import Recorded
 from agentnode.sdk.middleware.chain import Chain, blocking
 from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.scope import AttemptScope, MiddlewareFailed, current_scope

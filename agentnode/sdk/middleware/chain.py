@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 
 from agentnode.base.logs import get_logger
 from agentnode.base.outcome import describe, members_of
-from agentnode.replay.calls import name_of
-from agentnode.replay.threads import OnLoop
+from agentnode.replay.calls.threads import OnLoop
+from agentnode.replay.journal.call import name_of
 from agentnode.sdk.middleware.layers import AsyncLayer, PlainLayer
 from agentnode.sdk.middleware.operation import Middleware, Operation
 

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from agentnode.handler.current import current_handler
 from agentnode.handler.parenthood import current_parent
-from agentnode.replay.branches import current_branches
-from agentnode.replay.threads import OnLoop
+from agentnode.replay.calls.threads import OnLoop
+from agentnode.replay.execution.branches import current_branches
 
 Variables = dict[ContextVar[Any], Any]
 

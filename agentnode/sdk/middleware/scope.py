@@ -9,9 +9,9 @@ from typing import Any, NoReturn
 from agentnode.base.outcome import members_of
 from agentnode.base.quota import is_cluster_full
 from agentnode.errors import TaskCancelledError
-from agentnode.replay.calls import Call
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import Call
 from agentnode.sdk.middleware.chain import Interrupted, Seen
 from agentnode.sdk.middleware.layers import Variables
 from agentnode.sdk.middleware.operation import Middleware, Operation

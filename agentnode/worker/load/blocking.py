@@ -13,10 +13,10 @@ from contextvars import Context
 from types import FrameType
 from typing import Final, NamedTuple
 
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.coroutines import DurableCall
-from agentnode.replay.run import Run
-from agentnode.replay.scope import current_step
+from agentnode.replay.calls.coroutines import DurableCall
+from agentnode.replay.execution.run import Run
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import Call, Kind
 from agentnode.worker.debuggers import is_at_breakpoint
 
 _SAMPLE_S: Final = 0.05

@@ -166,7 +166,7 @@ class StepInputs:
 def step_name(entry: JournalEntry) -> str:
     """Return the name of a call's function, or its key, without hashes, counts and notes."""
     name, fields = entry.key, entry.hint.split(";")
-    if len(fields) > 4:  # see `agentnode.replay.slots`
+    if len(fields) > 4:  # see `agentnode.replay.journal.slots`
         name, count = name.removesuffix(f" ({fields[0]})"), fields[4].rpartition(",")[2]
         name = name if count == "1" else name.removesuffix(f"#{count}")
     return bare_name(name)

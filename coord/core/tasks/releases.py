@@ -230,7 +230,7 @@ def is_release(name: str) -> bool:
 
 
 def _is_call(key: str) -> bool:
-    """See `agentnode.replay.slots` for the form of keys."""
+    """See `agentnode.replay.journal.slots` for the form of keys."""
     return not _KINDS.isdisjoint(key.partition("\x1f")[2].split(";", 3)[2:3])
 
 

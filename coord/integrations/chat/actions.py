@@ -9,8 +9,8 @@ import json
 import re
 from typing import Any, Final, NamedTuple
 
-from agentnode.replay.history import KEY_READ, Aside
-from agentnode.replay.output import COMMIT_KEY
+from agentnode.replay.execution.output import COMMIT_KEY
+from agentnode.replay.journal.history import KEY_READ, Aside
 from coord.client import Client, JournalEntry, JournalState, NotFoundError, PermissionDeniedError
 from coord.client.journal_types import CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
 from coord.client.runs.inputs import bare_name

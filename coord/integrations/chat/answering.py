@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from agentnode import Context, PermanentError
 from agentnode.handler.adapters import is_from_file, is_offline, note_read, preconditions
-from agentnode.replay.chat import commit_output
-from agentnode.replay.output import CHAT_LABEL
+from agentnode.replay.calls.chat import commit_output
+from agentnode.replay.execution.output import CHAT_LABEL
 from coord.client import CoordError
 from coord.integrations.chat.actions import TRANSCRIPT_CALL, action_of, known_action
 from coord.integrations.chat.attachments import with_data

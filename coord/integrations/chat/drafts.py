@@ -8,7 +8,7 @@ from typing import Final, Self
 from weakref import WeakKeyDictionary
 
 from agentnode import Context, TaskSuspended
-from agentnode.replay.chat import mark, mark_text
+from agentnode.replay.calls.chat import mark, mark_text
 
 _counters: Final[WeakKeyDictionary[Context, Iterator[int]]] = WeakKeyDictionary()
 

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, Protocol
 
 import pydantic_core
 
-from agentnode.replay.chat import MARKER
+from agentnode.replay.calls.chat import MARKER
 from coord.integrations.agent_steps import digest
 from coord.integrations.chat.parts import UNDECIDED, WITHHELD, Part
 

@@ -12,8 +12,8 @@ from contextlib import aclosing, closing, suppress
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple
 
-from agentnode.replay.chat import MARKER
-from agentnode.replay.output import CHAT_LABEL
+from agentnode.replay.calls.chat import MARKER
+from agentnode.replay.execution.output import CHAT_LABEL
 from coord.client import (
     Client,
     NotFoundError,

@@ -11,8 +11,8 @@ from typing import Any, Final
 from agentnode import Agent, Concurrency, Context, PermanentError, key
 from agentnode.handler.adapters import is_from_file, is_offline
 from agentnode.ownership.owners import StoredName
-from agentnode.replay.chat import begin_turn
-from agentnode.replay.output import CHAT_LABEL
+from agentnode.replay.calls.chat import begin_turn
+from agentnode.replay.execution.output import CHAT_LABEL
 from agentnode.sdk.function import TaskFunction
 from coord.client import Client
 from coord.client.durations import Duration

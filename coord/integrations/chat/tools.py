@@ -16,9 +16,9 @@ from pydantic_core import to_jsonable_python
 
 from agentnode import ApprovalRejectedError, Context, PermanentError, WaitTimeoutError
 from agentnode.handler.approvals import Approval
-from agentnode.replay.chat import mark
-from agentnode.replay.output import is_in_chat
-from agentnode.replay.scope import current_step
+from agentnode.replay.calls.chat import mark
+from agentnode.replay.execution.output import is_in_chat
+from agentnode.replay.execution.scope import current_step
 from agentnode.sdk.function import TaskFunction
 from coord.client.durations import Duration
 from coord.integrations.agent_steps import async_context

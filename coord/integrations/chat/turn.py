@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from agentnode import PermanentError
-from agentnode.replay.chat import shows_reasoning
+from agentnode.replay.calls.chat import shows_reasoning
 from coord.integrations.agent_steps import async_context
 from coord.integrations.chat.conversation import MAX_TEXT_CHARS
 from coord.integrations.chat.parts import Exchange, File, text_of

@@ -13,8 +13,8 @@ from types import FrameType
 from typing import Any, Final, NamedTuple, TypeVar
 
 from agentnode.base.services import ContextServices
-from agentnode.replay.calls import Call, name_of
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
+from agentnode.replay.journal.call import Call, name_of
 from coord.client import Client, FailedPreconditionError
 from coord.client.transport.retry import Deadline
 from coord.common import clock

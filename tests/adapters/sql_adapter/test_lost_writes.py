@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy as sa
 
 from agentnode import Agent, Context, PermanentError, TaskFailedError, current_context
-from agentnode.replay.journal import Journal
+from agentnode.replay.journal.store import Journal
 from coord.integrations.sql import transaction
 from coord.integrations.sql.database import TransientError
 from coord.integrations.sql.markers import Marker

@@ -66,7 +66,7 @@ async def test_a_run_resumes_whose_journal_names_the_wrappers(app, monkeypatch, 
         await ctx.wait("go")
 
     with monkeypatch.context() as patch:
-        patch.setattr("agentnode.replay.branches.unwrapped", lambda work: work)
+        patch.setattr("agentnode.replay.execution.branches.unwrapped", lambda work: work)
         await app.deploy(body, strict=strict)
     await app.signal()
     await app.result()

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from agentnode.errors import TaskCancelledError, UnfinishedSideEffectError
-from agentnode.replay.legacy_effects import Intent, Recorded, SideEffectLedger
+from agentnode.replay.journal.legacy_effects import Intent, Recorded, SideEffectLedger
 from coord.testing import LocalCluster
 
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.outcomes import lost_fields
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.outcomes import lost_fields
 
 
 class Quote(BaseModel):

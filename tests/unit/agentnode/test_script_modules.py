@@ -9,7 +9,7 @@ import pytest
 
 from agentnode import Registry, RegistryRunner
 from agentnode.base import scripts
-from agentnode.replay.failures import rebuild, record_of
+from agentnode.replay.journal.exceptions import rebuild, record_of
 
 SOURCE = """
 import dataclasses, enum

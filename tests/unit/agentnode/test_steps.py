@@ -15,7 +15,7 @@ from agentnode.base.ports import IndefiniteError
 from agentnode.errors import PermanentError, StepRunningError, TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.registry import Registry
-from agentnode.replay.calls import step_of
+from agentnode.replay.journal.call import step_of
 from coord.client.transport.errors import ResourceExhaustedError
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.waiting import eventually

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import agentnode
-from agentnode.replay.snapshots import loaded
+from agentnode.replay.journal.exception_data import loaded
 from coord.client import Client, LimitBudget, NotFoundError, PermissionDeniedError
 from coord.testing import LocalCluster
 from tests.support.pages import Shell

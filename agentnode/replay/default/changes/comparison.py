@@ -9,16 +9,16 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from agentnode.replay.branches import THREAD, Origin
-from agentnode.replay.calls import Call, Kind
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes.facts import Fact, function_of, role_of
 from agentnode.replay.default.changes.past import UNNAMED_WAIT, Past
 from agentnode.replay.default.changes.verifier import Proposal, Role
 from agentnode.replay.default.hints import differ_in_unchanged_code, outermost_code, stable_part
-from agentnode.replay.history import History
-from agentnode.replay.marks import marks_in, scope_mark
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.branches import THREAD, Origin
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import marks_in, scope_mark
+from agentnode.replay.journal.slots import Slot
 
 
 @dataclass(slots=True, eq=False, kw_only=True)

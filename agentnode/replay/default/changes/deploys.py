@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from agentnode.replay.default import stamps
 from agentnode.replay.default.program import Program
-from agentnode.replay.marks import PROGRAM_STAMP, Hints, marks_in
+from agentnode.replay.journal.marks import PROGRAM_STAMP, Hints, marks_in
 
 Deploy = tuple[str, str]
 """The marks `source` and `code`. Release 0.3.0 wrote neither, and 0.4.0 only the first."""

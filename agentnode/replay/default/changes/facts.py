@@ -11,12 +11,12 @@ from functools import cached_property
 from typing import Final, Protocol
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
-from agentnode.replay.calls import APPROVAL, CHILD, Call, Kind, is_decision
 from agentnode.replay.default.changes.deploys import Deploys
 from agentnode.replay.default.changes.verifier import Record, Role
 from agentnode.replay.default.reused_keys import is_derived
-from agentnode.replay.history import Aside, History
-from agentnode.replay.marks import (
+from agentnode.replay.journal.call import APPROVAL, CHILD, Call, Kind, is_decision
+from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.journal.marks import (
     PAID,
     Hints,
     Marks,
@@ -24,7 +24,7 @@ from agentnode.replay.marks import (
     marks_in,
     scope_mark,
 )
-from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
+from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import split_key
 
 _CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:", "$lock:")

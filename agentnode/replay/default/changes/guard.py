@@ -18,9 +18,6 @@ from typing import Any, Final, Protocol
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
-from agentnode.replay.blocking import busy_branches
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, is_decision
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes import parking
 from agentnode.replay.default.changes.comparison import Comparison, Visit
@@ -34,11 +31,14 @@ from agentnode.replay.default.changes.readings import Readings
 from agentnode.replay.default.changes.rounds import REPLAYS_AGAIN, Rounds
 from agentnode.replay.default.changes.verifier import Role, Verdict, Verifier
 from agentnode.replay.default.marking import Marker
-from agentnode.replay.history import PATH_KEY, Aside, History
-from agentnode.replay.journal import Journal
-from agentnode.replay.marks import checkpoint_mark
-from agentnode.replay.order import Order
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.blocking import busy_branches
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.order import Order
+from agentnode.replay.journal.call import Call, Kind, is_decision
+from agentnode.replay.journal.history import PATH_KEY, Aside, History
+from agentnode.replay.journal.marks import checkpoint_mark
+from agentnode.replay.journal.slots import Slot
+from agentnode.replay.journal.store import Journal
 from coord.client.journal_types import PARKED_KEY
 from coord.common import clock
 

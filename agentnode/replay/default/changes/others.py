@@ -10,18 +10,18 @@ import bisect
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from agentnode.replay.blocking import busy_branches, is_sleeping
-from agentnode.replay.branches import THREAD
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import Fact
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.default.hints import stable_part
-from agentnode.replay.history import Aside, History
-from agentnode.replay.journal import Journal
-from agentnode.replay.marks import ATOMIC
-from agentnode.replay.order import Order, Turn
+from agentnode.replay.execution.blocking import busy_branches, is_sleeping
+from agentnode.replay.execution.branches import THREAD
+from agentnode.replay.execution.order import Order, Turn
+from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.journal.marks import ATOMIC
+from agentnode.replay.journal.store import Journal
 from coord.common import clock
 
 # How long branches that await something other than durable calls may go without making one. They

@@ -5,8 +5,6 @@ from __future__ import annotations
 from functools import cached_property
 from types import FrameType
 
-from agentnode.replay.branches import THREAD
-from agentnode.replay.calls import APPROVAL, Kind, step_word, wait_words
 from agentnode.replay.default import flow
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes.comparison import Visit
@@ -14,8 +12,10 @@ from agentnode.replay.default.changes.facts import Fact
 from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.default.hints import takes_another_path
 from agentnode.replay.default.program import Program, Reach
-from agentnode.replay.functions import inner_function
-from agentnode.replay.marks import UNNAMED
+from agentnode.replay.execution.branches import THREAD
+from agentnode.replay.journal.call import APPROVAL, Kind, step_word, wait_words
+from agentnode.replay.journal.functions import inner_function
+from agentnode.replay.journal.marks import UNNAMED
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
 
 

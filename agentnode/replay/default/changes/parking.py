@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.replay.calls import APPROVAL, Kind
 from agentnode.replay.default.arguments import changed_argument
 from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import WAITS, Fact, is_commitment
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
-from agentnode.replay.history import History
-from agentnode.replay.marks import marks_in
-from agentnode.replay.slots import Address, Note
+from agentnode.replay.journal.call import APPROVAL, Kind
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.marks import marks_in
+from agentnode.replay.journal.slots import Address, Note
 from coord.client.journal_types import LOCK_SIGNAL, SKIPPED_DECISION
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.

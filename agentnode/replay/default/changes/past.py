@@ -17,7 +17,6 @@ from functools import cached_property
 from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, Handover, JournalEntry, JournalState
-from agentnode.replay.calls import Kind
 from agentnode.replay.default.changes.deploys import Deploys
 from agentnode.replay.default.changes.facts import (
     Fact,
@@ -31,8 +30,9 @@ from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.default.hints import stable_part
 from agentnode.replay.default.program import Program
 from agentnode.replay.default.stamps import has_same_syntax
-from agentnode.replay.history import PATH_KEY, Aside, History
-from agentnode.replay.marks import (
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.history import PATH_KEY, Aside, History
+from agentnode.replay.journal.marks import (
     AFTER_SAVE,
     IN_LOOP,
     LAMBDA_STAMP,
@@ -40,7 +40,7 @@ from agentnode.replay.marks import (
     checkpoint_mark,
     marks_in,
 )
-from agentnode.replay.slots import Address, Note, Slot, address_in, shortened
+from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names

@@ -19,8 +19,8 @@ from agentnode.replay.default.changes.facts import Fact
 from agentnode.replay.default.changes.parking import Change
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
-from agentnode.replay.marks import marks_in
-from agentnode.replay.slots import address_in
+from agentnode.replay.journal.marks import marks_in
+from agentnode.replay.journal.slots import address_in
 
 REPLAYS_AGAIN: Final = (
     "the loop has resumed at its checkpoint, so the run replays without the earlier rounds"

@@ -14,14 +14,14 @@ from agentnode.base.outcome import (
     Outcome,
     bounded,
 )
-from agentnode.replay import timeouts
-from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Kind
-from agentnode.replay.history import failure_id
-from agentnode.replay.marks import scope_in
-from agentnode.replay.raised import child_in
-from agentnode.replay.run import Expired
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution import timeouts
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.escaping import child_in
+from agentnode.replay.execution.run import Expired
+from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.history import failure_id
+from agentnode.replay.journal.marks import scope_in
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Failure
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.records import (

@@ -10,12 +10,12 @@ from typing import Any, Final, NoReturn
 
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError, ReplayError
-from agentnode.replay.calls import Call, Kind
-from agentnode.replay.functions import is_of_application
-from agentnode.replay.history import Aside
-from agentnode.replay.outcomes import exact_round_trip, lost_fields
-from agentnode.replay.scope import Given
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.scope import Given
+from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.functions import is_of_application
+from agentnode.replay.journal.history import Aside
+from agentnode.replay.journal.outcomes import exact_round_trip, lost_fields
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.rules.state import RunState

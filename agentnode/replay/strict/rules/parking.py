@@ -18,7 +18,7 @@ from agentnode.base.outcome import (
 )
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
-from agentnode.replay.run import PARKED
+from agentnode.replay.execution.run import PARKED
 from agentnode.replay.strict import parking
 from agentnode.replay.strict.judge import Difference, Record
 from agentnode.replay.strict.parking import Change

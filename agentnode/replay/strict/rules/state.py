@@ -14,10 +14,10 @@ from agentnode.base.outcome import (
 from agentnode.base.ports import JournalEntry
 from agentnode.base.services import ContextServices
 from agentnode.errors import ReplayError
-from agentnode.replay.history import History
-from agentnode.replay.pacing import pause_loading
-from agentnode.replay.run import Run
-from agentnode.replay.slots import Slot
+from agentnode.replay.execution.pacing import pause_loading
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.history import History
+from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.branches import NumberedBranches

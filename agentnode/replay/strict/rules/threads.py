@@ -7,7 +7,7 @@ from functools import cached_property
 from types import FrameType
 from typing import Final, NoReturn
 
-from agentnode.replay.scope import current_step
+from agentnode.replay.execution.scope import current_step
 from agentnode.replay.strict.application import is_library
 from agentnode.replay.strict.rules.state import RunState
 from agentnode.replay.strict.threads import waits

@@ -1,7 +1,8 @@
 """What a retry from a step discards, according to the journal alone.
 
 The result is a note in the format of a parked run's, so `coord.client.tasks.resolving` previews and
-applies it. This module reads the keys that `agentnode.replay.slots` and `marks` describe."""
+applies it. This module reads the keys that `agentnode.replay.journal.slots` and `marks`
+describe."""
 
 from __future__ import annotations
 

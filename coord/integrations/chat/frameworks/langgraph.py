@@ -28,8 +28,8 @@ from langgraph.types import interrupt
 
 from agentnode import Context, PermanentError, TaskSuspended
 from agentnode.handler.adapters import is_offline
-from agentnode.replay.chat import mark, mark_text, shows_reasoning
-from agentnode.replay.inputs.plain import Unrecorded
+from agentnode.replay.calls.chat import mark, mark_text, shows_reasoning
+from agentnode.replay.journal.inputs.plain import Unrecorded
 from coord.client.durations import Duration
 from coord.integrations.agent_steps import agent_run, digest
 from coord.integrations.chat.actions import KEEPS_STATE

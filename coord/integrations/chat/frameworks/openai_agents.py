@@ -12,7 +12,7 @@ from typing import Any, Final
 from agents import OutputGuardrailTripwireTriggered, RunHooks
 
 from agentnode import Context, PermanentError
-from agentnode.replay.inputs.plain import Unrecorded
+from agentnode.replay.journal.inputs.plain import Unrecorded
 from coord.integrations.chat.drafts import Question, Responses
 from coord.integrations.chat.frameworks.files import Block, Files
 from coord.integrations.chat.frameworks.history import Transcript, for_model

@@ -9,13 +9,13 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 _LEADER: Final = "tests/unit/node/runtime/test_task_output.py"
 _MODEL: Final = "tests/property/test_output_model.py"
 _NODE: Final = "tests/integration/test_node_output.py"
-_DURABLE: Final = "tests/unit/testing/test_durable_output.py"
+_DURABLE: Final = "tests/unit/agentnode/replay/test_durable_output.py"
 _CACHE: Final = "tests/unit/testing/test_result_cache.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "step-is-recorded-without-its-output",
-        "agentnode/replay/output.py",
+        "agentnode/replay/execution/output.py",
         "if self._draft.steps or self._unsent:",
         "if False:",
         _DURABLE,

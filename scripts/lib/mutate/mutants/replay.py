@@ -7,12 +7,12 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant, mutant
 
 _PROGRAMS: Final = "tests/property/test_replay_programs.py"
-_IDENTITY: Final = "tests/unit/testing/test_replay_identity.py"
-_INVARIANTS: Final = "tests/unit/testing/test_replay_invariants.py"
+_IDENTITY: Final = "tests/unit/agentnode/replay/test_replay_identity.py"
+_INVARIANTS: Final = "tests/unit/agentnode/replay/test_replay_invariants.py"
 _VERIFIER: Final = "agentnode/replay/default/changes/verifier.py"
 _JUDGE: Final = "agentnode/replay/strict/judge.py"
 _VERDICTS: Final = "tests/scenario/test_judge_scenarios.py"
-_FAILURES: Final = "tests/unit/testing/test_replay_failures.py"
+_FAILURES: Final = "tests/unit/agentnode/replay/test_replay_failures.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant("strict-forgets-an-open-call", _JUDGE, "        yield from self._open\n", "", _VERDICTS),
@@ -68,42 +68,42 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "outcomes-replay-in-the-order-of-the-calls",
-        "agentnode/replay/order.py",
+        "agentnode/replay/execution/order.py",
         "(position, next(self._numbers), turn)",
         "(0, next(self._numbers), turn)",
         f"{_PROGRAMS}::test_small_programs_interrupted_at_every_point",
     ),
     mutant(
         "caught-failure-runs-again",
-        "agentnode/replay/coroutines.py",
+        "agentnode/replay/calls/coroutines.py",
         "if not is_failure or not self._run.is_recording:",
         "if is_failure or not self._run.is_recording:",
         _PROGRAMS,
     ),
     mutant(
         "cancelled-step-succeeds-on-replay",
-        "agentnode/replay/coroutines.py",
+        "agentnode/replay/calls/coroutines.py",
         "            await self._record_cancellation()\n",
         "            pass\n",
         _PROGRAMS,
     ),
     mutant(
         "unfinished-effect-runs-again",
-        "agentnode/replay/effects.py",
+        "agentnode/replay/journal/effects.py",
         "if known and not self._is_unused(entry):",
         "if False:",
         f"{_PROGRAMS}::test_programs_interrupted_at_random_points",
     ),
     mutant(
         "escaped-failure-is-replayed",
-        "agentnode/replay/history.py",
+        "agentnode/replay/journal/history.py",
         "failure_id(key) in listed or",
         "False or",
         _FAILURES,
     ),
     mutant(
         "nested-steps-share-their-count",
-        "agentnode/replay/slots.py",
+        "agentnode/replay/journal/slots.py",
         "self.identity if self.named else self.label",
         "self.identity",
         _IDENTITY,

@@ -654,7 +654,7 @@ async def test_a_waiter_that_was_cancelled_queues_again_on_a_retry(fleet):
 @pytest.mark.slow
 @pytest.mark.parametrize("in_pool", [False, True])
 async def test_a_retry_from_a_step_of_a_released_block_parks(fleet, in_pool, monkeypatch):
-    monkeypatch.setattr("agentnode.replay.locks._REPLAY_S", 0.05)
+    monkeypatch.setattr("agentnode.replay.calls.locks._REPLAY_S", 0.05)
 
     def body(ctx):
         with ctx.lock("counter"), ThreadPoolExecutor(1) as pool:

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agentnode import Context
-from agentnode.replay.lease_paths import MARK, base_directory
+from agentnode.replay.journal.lease_paths import MARK, base_directory
 from agentnode.workspace.disk import LeaseDirectory, remove_own
 from coord.client import CoordError
 from coord.client.files.stored import TaskBlobs

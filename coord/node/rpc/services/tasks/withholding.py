@@ -44,8 +44,8 @@ _STRICT_LEVEL: Final = 11
 _STRICT_HINT: Final = ";!strict;"  # see `agentnode.replay.strict.records`
 _PATHS: Final = 5
 _PATHS_LEVEL: Final = 12
-_PATH_KEY: Final = "about the workspace: directory "  # see `agentnode.replay.lease_paths`
-_HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.slots`
+_PATH_KEY: Final = "about the workspace: directory "  # see `agentnode.replay.journal.lease_paths`
+_HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.journal.slots`
 _SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
 _FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0", _STRICT: "0.6.0", _PATHS: "0.7.0"}
 

@@ -15,8 +15,8 @@ import pytest
 import uvloop
 from pydantic import BaseModel, Field, SecretStr
 
-from agentnode.replay import pacing
-from agentnode.replay.branches import Branch
+from agentnode.replay.execution import pacing
+from agentnode.replay.execution.branches import Branch
 from agentnode.replay.strict import data
 from agentnode.replay.strict.application import Application
 

@@ -1,0 +1,253 @@
+"""The asyncio tasks of one handler.
+
+Replay has to know when the handler has reacted to an outcome, which branch makes a call, and which
+timeouts enclose it. asyncio does not relate tasks to each other, so a task factory does it here."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextvars import Context, ContextVar, copy_context
+from types import FrameType
+from typing import Any, Final, NamedTuple
+
+from agentnode.replay.execution.scope import Scope
+from agentnode.replay.execution.tracers import unwrapped
+
+HANDLER_THREAD: Final = "task-"
+"""The start of the name of a handler's own thread."""
+
+_POOL: Final = "ThreadPoolExecutor"
+THREAD: Final = "thread"  # the hint of every thread but the handler's own
+_CLIENT: Final = "coord."  # its tasks outlive the handler that happened to start them
+
+
+class Branch:
+    """A task of the handler. `hint` is what the journal knows it by, and `work` is its
+    coroutine."""
+
+    __slots__ = (
+        *("began_at", "cleanup", "function", "has_spawned", "has_waited", "hint"),
+        *("knows_failures", "parent", "timeouts", "work"),
+    )
+
+    def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
+        self.hint = hint
+        self.parent = parent
+        self.work = work
+        self.began_at = 0  # see `Branches.events`
+        self.function = ""  # in a strict run: see `agentnode.replay.strict.records`
+        self.has_spawned = False
+        self.has_waited = False  # in a strict run: see `agentnode.replay.strict.sharing`
+        self.knows_failures = True  # of children: false if it was started before the first one
+        # It was started while an exception was being handled.
+        self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
+        self.timeouts: dict[str, Any] | None = None  # see `timeouts.around`
+
+    def lineage(self) -> Iterator[Branch]:
+        """Yield this branch and its ancestors."""
+        one: Branch | None = self
+        while one is not None:
+            yield one
+            one = one.parent
+
+
+class Origin(NamedTuple):
+    """Where a call was made. It is taken before the call is awaited, because `gather` awaits it in
+    a task that has none of the user's frames."""
+
+    site: str
+    scope: Scope | None
+    inside: str  # the part of the call's identity that names the enclosing step
+    callers: Sequence[Any] = ()  # the user's functions on the stack
+    branch: str = ""
+    cleanup: bool = False
+    order: int = 0  # counts the branch's calls of this function, or else those from this site
+    failed_children: tuple[str, ...] = ()  # those whose failures the caller may be reacting to
+    handling: BaseException | None = None  # the caller is in an `except` or `finally` block for it
+    thread: Branch | None = None  # the caller, in a plain handler
+
+
+class Branches(ABC):
+    """The tasks that one run of a handler has started and that have not ended."""
+
+    def __init__(self) -> None:
+        self.root = Branch("", None, None)
+        self.on_activity: Callable[[], None] = lambda: None
+        self.context_for_task: Callable[[], Context] | None = None  # in place of a plain copy
+        self.reporter: _Factory | None = None  # while it creates a task
+        self._root_task: asyncio.Task[Any] | None = None
+        self.thread = 0  # the handler's own, if it runs in one
+        self.has_other_threads = False  # they have made a call
+        self.has_failed_child = False
+        self.events = 0  # counts the outcomes and cancellations that the handler has seen
+        self._older_threads: list[threading.Thread] = []
+        self._others: dict[asyncio.Task[Any], Branch] = {}
+
+    def watch(self, work: Any) -> None:
+        """Make the current task the root, which awaits `work`, and follow what it starts."""
+        loop = asyncio.get_running_loop()
+        factory = loop.get_task_factory()
+        if not isinstance(factory, _Factory):
+            loop.set_task_factory(_Factory(factory))
+        self._root_task, self.root.work = asyncio.current_task(), work
+        current_branches.set(self)
+
+    def watch_thread(self) -> None:
+        """Make the current thread the root."""
+        self.thread = threading.get_ident()
+        self._older_threads = threading.enumerate()
+
+    @property
+    def has_threads(self) -> bool:
+        """True if another thread may work for the handler: one of a pool, or a new one."""
+        older = set(self._older_threads)
+        return any(
+            one.name.startswith(_POOL) or not (one.name.startswith(HANDLER_THREAD) or one in older)
+            for one in threading.enumerate()
+        )
+
+    def close(self) -> None:
+        """Stop following tasks, and free what they refer to."""
+        self._root_task = self.root.work = self.context_for_task = None
+        self._others.clear()
+        self.on_activity = lambda: None
+
+    @property
+    def alone(self) -> bool:
+        """True if the handler consists of its root task only."""
+        return not self._others and self._root_task is not None
+
+    @property
+    def is_sequential(self) -> bool:
+        """True if no other task is running, and no other thread has made a call."""
+        return not self._others and not self.has_other_threads
+
+    def tasks(self) -> Iterator[tuple[asyncio.Task[Any], Branch]]:
+        """Yield all branches with their tasks, including the root."""
+        if self._root_task is not None:
+            yield self._root_task, self.root
+        yield from self._others.items()
+
+    def __iter__(self) -> Iterator[Branch]:
+        return iter(self._others.values())
+
+    @property
+    def count(self) -> int:
+        """The number of branches besides the root."""
+        return len(self._others)
+
+    def of(self, task: asyncio.Task[Any] | None) -> Branch:
+        """Return the branch of a task."""
+        if task is self._root_task or task is None:
+            return self.root
+        return self._others.get(task) or self._add(task, Branch("", self.root, task.get_coro()))
+
+    def running(self) -> Branch:
+        """Return the branch of the current task."""
+        try:
+            task = asyncio.current_task()
+        except RuntimeError:  # another thread prepares a call for the event loop
+            task = None
+        return self.root if task is None else self._others.get(task, self.root)
+
+    def adopted(self, work: Any) -> Any:
+        """Return the coroutine to run for a task that the handler starts."""
+        return work
+
+    def task_maker(self) -> Callable[..., asyncio.Task[Any]] | None:
+        """Return what must create the handler's next task, or None if any task will do."""
+        return None
+
+    def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
+        """Follow a task that the handler has started."""
+        frame = getattr(work, "cr_frame", None)
+        if self._root_task is None or frame is None:
+            return
+        if str(frame.f_globals.get("__name__")).startswith(_CLIENT):
+            return
+        parent = self.running()
+        parent.timeouts = None
+        self._add(task, Branch(self._hint_of(parent, frame), parent, work))
+
+    @abstractmethod
+    def _hint_of(self, parent: Branch, frame: FrameType) -> str:
+        """Return the hint of a new branch, whose coroutine has this frame."""
+
+    def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
+        self._others[task], branch.knows_failures = branch, self.has_failed_child
+        branch.began_at = self.events
+        task.add_done_callback(self._ended)
+        self.on_activity()
+        return branch
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        self._others.pop(task, None)
+        self.on_activity()
+
+
+current_branches: ContextVar[Branches | None] = ContextVar("branches", default=None)
+
+
+def _branches_for(options: dict[str, Any]) -> Branches | None:
+    context: Context | None = options.get("context")
+    return current_branches.get() if context is None else context.get(current_branches)
+
+
+class TaskCreator:
+    """A task factory that combines `Branches.task_maker` with the loop's earlier factory.
+
+    Both want to create the task. So the earlier factory gets a *companion*: a task that starts just
+    before the handler's, shares its context, and ends with it. What that factory sets up around a
+    coroutine, such as a span, thereby applies to the handler's task."""
+
+    def __init__(self, earlier: Callable[..., asyncio.Task[Any]] | None) -> None:
+        self._earlier = earlier
+        self._delegates = False  # the earlier factory leads to another TaskCreator
+
+    def __call__(
+        self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
+    ) -> asyncio.Task[Any]:
+        branches = None if self._delegates else _branches_for(options)
+        make = None if branches is None else branches.task_maker()
+        if self._earlier is None:
+            return (make or asyncio.Task)(work, loop=loop, **options)
+        if make is None or not asyncio.iscoroutine(work):
+            return self._earlier(loop, work, **options)
+        if options.get("context") is None:
+            options["context"] = copy_context()
+        ended = asyncio.Event()
+        waiting: Any = ended.wait()
+        waiting.__qualname__ = getattr(work, "__qualname__", "task")
+        companion = self._earlier(loop, waiting, context=options["context"])
+        self._delegates = type(companion).__module__.startswith("agentnode.")
+        task = self(loop, work, **options) if self._delegates else make(work, loop=loop, **options)
+        task.add_done_callback(lambda _: ended.set())
+        return task
+
+
+class _Factory:
+    """A task factory that reports new tasks to the handler in whose context they start."""
+
+    def __init__(self, inner: Callable[..., Any] | None) -> None:
+        self._inner = TaskCreator(inner)
+
+    def __call__(
+        self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
+    ) -> asyncio.Task[Any]:
+        branches = _branches_for(options)
+        if branches is None or (outer := branches.reporter) not in (None, self):
+            return self._inner(loop, work, **options)
+        work = branches.adopted(work)
+        if branches.context_for_task and options.get("context") is None:
+            options["context"] = branches.context_for_task()
+        branches.reporter = self  # if a library has wrapped an earlier one, `_inner` leads to that
+        try:
+            task = self._inner(loop, work, **options)
+        finally:
+            branches.reporter = outer
+        branches.spawned(task, unwrapped(work))
+        return task

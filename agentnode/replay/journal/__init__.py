@@ -1,0 +1,1 @@
+"""What a run stores, and how that is read and written. Nothing here runs a handler."""

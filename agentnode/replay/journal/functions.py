@@ -1,0 +1,68 @@
+"""The function of a call, and the arguments that it gets."""
+
+from __future__ import annotations
+
+import inspect
+from contextlib import suppress
+from functools import partial
+from types import MethodType
+from typing import Any, Final
+
+from agentnode.replay.journal.call import Call, name_of
+
+_SDK: Final = ("agentnode.", "coord.integrations.")
+_COMMANDS: Final = "agentnode.handler.commands"  # the application chooses their keys and data
+
+
+def inner_function(function: object) -> Any:
+    """Return the function that a partial calls."""
+    while isinstance(function, partial):
+        function = function.func
+    return function
+
+
+def is_of_application(call: Call) -> bool:
+    """Return False for the calls that the SDK and its adapters make with their own functions."""
+    module = str(getattr(inner_function(call.function), "__module__", ""))
+    is_own = module.startswith(_SDK) and module != _COMMANDS
+    return not (call.internal or call.function is None or is_own)
+
+
+def given_values(call: Call) -> dict[str, Any]:
+    """Return the arguments of a call, including those of a partial, by number or keyword."""
+    function, args, kwargs = call.function, call.args, call.kwargs
+    while isinstance(function, partial):
+        args, kwargs = (*function.args, *args), {**function.keywords, **kwargs}
+        function = function.func
+    found = {f"#{number}": value for number, value in enumerate(args, 1)}
+    return found | {name: kwargs[name] for name in sorted(kwargs)}
+
+
+def parameter_name(call: Call, name: str) -> str:
+    """Return the parameter that gets one of the `given_values`, if the signature names it."""
+    with suppress(TypeError, ValueError, NameError, IndexError):
+        parameters = inspect.signature(inner_function(call.function)).parameters.values()
+        names = [one.name for one in parameters if one.kind < one.VAR_POSITIONAL]
+        return names[int(name.removeprefix("#")) - 1]
+    return name
+
+
+def takes_key(call: Call) -> bool:
+    """Return whether the function has a parameter `key` that the call leaves unbound."""
+    function = call.function
+    is_method = type(function) is MethodType
+    code = getattr(
+        function.__func__ if type(function) is MethodType else function, "__code__", None
+    )
+    if code is None or "key" not in code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]:
+        return False
+    return "key" not in code.co_varnames[: min(code.co_argcount, len(call.args) + is_method)]
+
+
+def key_parameter(call: Call) -> str:
+    """Return the message for a call whose function `takes_key`."""
+    name = name_of(call.function)
+    return (
+        f"key={call.identity!r} names the step, so the parameter `key` of {name} does not get it."
+        f" To pass it on, write ctx.step(functools.partial({name}, key=...), ...)"
+    )

@@ -1,0 +1,295 @@
+"""The journal of a task, as its present holder reads and writes it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+from agentnode.base.held import LOST_REASONS, HeldTask
+from agentnode.base.ports import (
+    CoordError,
+    JournalApi,
+    JournalEntry,
+    JournalState,
+    JournalWrite,
+    is_worth_repeating,
+)
+from agentnode.base.quota import is_cluster_full, pause_for_room
+from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.journal.inputs.recorder import Recorder
+from agentnode.replay.journal.slots import Recorded
+from coord.client.journal_types import split_key
+from coord.client.transport.preconditions import PreconditionError, journal_precondition
+
+_PAGE_ENTRIES: Final = 1_000
+_BATCH_ITEMS: Final = 500
+_BATCH_BYTES: Final = 1_048_576
+_AGAIN_S: Final = 0.2
+_TICK_S: Final = 0.001  # the resolution of the entries' times
+_REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
+_ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
+
+_T = TypeVar("_T")
+
+
+class Written(NamedTuple):
+    """The result of a write: the entry that counts, and whether the journal had it already."""
+
+    recorded: Recorded
+    known: bool
+
+
+OnWritten = Callable[[Written | Exception], None]
+
+
+class Journal:
+    """Reads and writes for one run. Writes reach the journal in the order in which they are made,
+    and each gets a higher position than all before it. It belongs to the event loop."""
+
+    def __init__(self, held: HeldTask, api: JournalApi) -> None:
+        self._held = held
+        self._api = api
+        self._is_wrapped = False
+        self._context = contextvars.copy_context()  # the handler's own tasks are being watched
+        self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
+        self._sender: asyncio.Task[None] | None = None
+        self._lock = asyncio.Lock()
+        self._kept: set[asyncio.Task[None]] = set()
+        left = held.claim.handover
+        self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
+        self.length_read = self._position = self.inherited
+        self.writes = 0  # how many were asked for
+        self.inputs = Recorder()
+
+    def write_through(self, api: JournalApi) -> None:
+        """Use a wrapper of the journal's API from now on."""
+        self._api, self._is_wrapped = api, True
+
+    async def load(self) -> list[JournalEntry]:
+        """Return the entries that earlier holders have left."""
+        left = self._held.claim.handover
+        if left is None:
+            return []
+        missing = left.journal_length - len(left.journal)
+        entries: list[JournalEntry] = []
+        while len(entries) < missing and (page := await self._read(len(entries), False)):
+            entries += page
+        entries = [*entries[:missing], *left.journal]
+        self.inputs.inherit(entries)
+        return entries
+
+    async def new_signals(self) -> list[JournalEntry]:
+        """Return the signals that have arrived since the last read, without their values."""
+        found: list[JournalEntry] = []
+        while page := await self._read(self.length_read, True):
+            found += [entry for entry in page if entry.state is JournalState.SIGNAL]
+            self.length_read = page[-1].number
+        return found
+
+    async def entries_after(self, number: int) -> list[JournalEntry]:
+        """Return the later entries, including those of this run, without their outcomes."""
+        found: list[JournalEntry] = []
+        while page := await self._read(found[-1].number if found else number, True):
+            found += page
+        return found
+
+    def start(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+        """Start a task that does not count as a branch of the handler."""
+        return asyncio.get_running_loop().create_task(work, context=self._context.copy())
+
+    def keep(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start such a task, which no caller has to await."""
+        task = self.start(work)
+        self._kept.add(task)
+        task.add_done_callback(self._kept.discard)
+        return task
+
+    def submit(self, items: Sequence[JournalWrite], on_written: OnWritten) -> None:
+        """Write items in one request, whatever becomes of the caller. Report on the last one."""
+        self.writes += 1
+        self._queue.append((items, on_written))
+        if self._sender is None:
+            self._sender = self.start(self._send_all())
+
+    async def write(self, *items: JournalWrite) -> Written:
+        """Write items now, regardless of the order, and return the result of the last one."""
+        self.writes += 1
+        (result,) = await self._send([items])
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    @property
+    def is_idle(self) -> bool:
+        """True if no ordered write is waiting or under way."""
+        return self._sender is None and not self._lock.locked() and not self._kept
+
+    async def drained(self) -> None:
+        """Return when the submitted writes have been reported."""
+        if self._sender is not None:
+            await asyncio.wait([self._sender])
+
+    async def write_exclusively(self, item: JournalWrite) -> JournalEntry | None:
+        """Write a step while the journal `is_idle`, and hold back later writes until then. Return
+        the entry that the journal already had under its key, if any."""
+        held = self._held
+        await self._lock.acquire()
+        # Looking for a signal takes system calls, so the client does it once for a whole batch.
+        # A wrapper may record more than this item, so then the look comes first.
+        token = journal_precondition.set(None if self._is_wrapped else held.unsignalled)
+        try:
+            self.writes += 1
+            write = partial(self._api.write, held.claim, (item,))
+            ((known, refusal),) = await insist(held, write, check=self._is_wrapped)
+        except PreconditionError:
+            held.check_signalled()
+            raise
+        finally:
+            self._lock.release()
+            try:  # noqa: SIM105
+                journal_precondition.reset(token)
+            except ValueError:  # an abandoned coroutine is closed in another context
+                pass
+        if refusal is not None:
+            raise _meaning(refusal)
+        if item.input:
+            self.inputs.written(item, known)
+        return known
+
+    async def write_in_order(self, *items: JournalWrite) -> Written:
+        """Do the same as `submit`, and wait for the result."""
+        answer: asyncio.Future[Written | Exception] = asyncio.get_running_loop().create_future()
+        self.submit(items, lambda result: None if answer.done() else answer.set_result(result))
+        result = await answer
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    async def in_order(
+        self, write: Callable[[], Awaitable[JournalEntry | None]]
+    ) -> Recorded | None:
+        """Make another request that may add an entry, between two writes."""
+        # It is counted twice, because it may overtake writes and be overtaken until it is sent.
+        self.writes += 1
+        if self._queue:
+            # Let the sender go first. It may hold the end of an effect that counts on being next.
+            await asyncio.sleep(0)
+        async with self._lock:
+            self.writes += 1
+            entry = await write()
+            return None if entry is None else Recorded(self.next_position(), entry)
+
+    def next_position(self) -> int:
+        """Return a position after those of all entries so far."""
+        self._position += 1
+        return self._position
+
+    async def _read(self, after: int, omit_outcomes: bool) -> list[JournalEntry]:
+        claim = self._held.claim
+        read = partial(
+            self._api.read, claim.task_id, fencing_token=claim.fencing_token, after=after
+        )
+        return await insist(
+            self._held, partial(read, limit=_PAGE_ENTRIES, omit_outcomes=omit_outcomes)
+        )
+
+    async def _send_all(self) -> None:
+        try:
+            while self._queue:
+                async with self._lock:
+                    batch = self._next_batch()
+                    if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
+                        # Without a lease the note is refused. Then only the effect's time shows
+                        # that it ended after the other entries, so that time has to be later.
+                        await asyncio.sleep(_TICK_S)
+                    results = await self._send([items for items, _ in batch])
+                    for (_, on_written), result in zip(batch, results, strict=True):
+                        on_written(result)
+        finally:
+            self._sender = None
+
+    def _next_batch(self) -> list[tuple[Sequence[JournalWrite], OnWritten]]:
+        batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
+        size = 0
+        while self._queue and len(batch) < _BATCH_ITEMS:
+            size += sum(
+                len(one.outcome) + len(one.key) + len(one.input) for one in self._queue[0][0]
+            )
+            if batch and size > _BATCH_BYTES:
+                break
+            batch.append(self._queue.popleft())
+        return batch
+
+    async def _send(self, groups: Sequence[Sequence[JournalWrite]]) -> list[Written | Exception]:
+        items = [item for group in groups for item in group]
+        late_s = _REPORT_LATE_S if any(item.state in _ENDS for item in items) else 0.0
+        try:
+            write = partial(self._api.write, self._held.claim, items)
+            answers = await insist(self._held, write, late_s=late_s)
+        except Exception as error:
+            return [error] * len(groups)
+        results: list[Written | Exception] = []
+        at = -1
+        for group in groups:
+            at += len(group)
+            known, refusal = answers[at]
+            results.append(self.place(items[at], known) if refusal is None else _meaning(refusal))
+        return results
+
+    def place(self, item: JournalWrite, known: JournalEntry | None) -> Written:
+        """Give the next position to an item that has just been written."""
+        self.inputs.written(item, known)
+        if known is not None:
+            return Written(Recorded(self.next_position(), known), True)
+        claim, (key, hint) = self._held.claim, split_key(item.key)
+        writer = claim.fencing_token, claim.attempt, "", 0
+        entry = JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
+        return Written(Recorded(self.next_position(), entry), False)
+
+
+def _is_noted_end(items: Sequence[JournalWrite]) -> bool:
+    return len(items) > 1 and items[-1].state is JournalState.EFFECT_DONE
+
+
+async def insist(
+    held: HeldTask, call: Callable[[], Awaitable[_T]], *, late_s: float = 0.0, check: bool = True
+) -> _T:
+    """Repeat a call until the cluster has room and answers, or until `late_s` after the lease is
+    lost. Raises TaskCancelledError if another worker has the task, and PermanentError if the
+    journal is full. Without `check`, the call itself must look for signals to subprocesses."""
+    if check:
+        held.check_signalled()
+    while True:
+        try:
+            return await call()
+        except CoordError as error:
+            meaning = _meaning(error)
+            if meaning is not error:
+                raise meaning from None
+            if is_cluster_full(error) and not held.is_cancelled:
+                await pause_for_room(held, error)
+                continue
+            if not is_worth_repeating(error) or (held.lost and late_s <= 0):
+                if is_cluster_full(error):
+                    raise held.cancellation() from error
+                raise
+        await asyncio.sleep(_AGAIN_S)
+        if held.lost:
+            late_s -= _AGAIN_S
+
+
+def is_without_journal(error: Exception) -> bool:
+    """Return whether a write was refused because the cluster is below feature level 4."""
+    return isinstance(error, CoordError) and error.reason in ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
+
+
+def _meaning(error: CoordError) -> Exception:
+    if error.reason in LOST_REASONS:
+        return TaskCancelledError(f"the worker no longer holds the task: {error}")
+    if "journal" in error.metadata.get("of", ""):
+        return PermanentError(f"the task's journal is full: {error}")
+    return error
