@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.child_handles import blocking
 from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.interpreter.functions import code_object
 from agentnode.replay.calls.asides import key_read_items
 from agentnode.replay.calls.retry_policy import current_policy
 from agentnode.replay.default.arguments import captured_mark, captured_values, plain_text
@@ -162,7 +163,7 @@ def _objects_of(run: Run, call: Call) -> list[Likeness]:
         values.append(function.__self__)
         function = function.__func__
     is_nested = type(function) is FunctionType and "<" in function.__qualname__
-    code = function.__code__ if is_nested and id(function) not in _shared(run) else function
+    code = code_object(function) if is_nested and id(function) not in _shared(run) else function
     values += captured_values(function, ()).values()
     return [Likeness(code), *likenesses(values, _shared(run))]
 

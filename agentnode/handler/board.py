@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 from agentnode.base.durations import Duration
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import blocking
+from agentnode.interpreter.functions import returns_coroutine
 from agentnode.replay.calls.events import duration_of
-from agentnode.replay.execution.unawaited import returns_coroutine
 from coord.client import BoardEntry
 from coord.client.boards.values import Condition, check_version
 

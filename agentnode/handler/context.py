@@ -55,6 +55,7 @@ from agentnode.handler.workspaces import (
     restore_files,
     snapshot_files,
 )
+from agentnode.interpreter.functions import returns_coroutine
 from agentnode.replay.calls import signals as waiting
 from agentnode.replay.calls.batches import burst_of
 from agentnode.replay.calls.coroutines import DurableCall
@@ -63,7 +64,7 @@ from agentnode.replay.calls.patches import patched
 from agentnode.replay.calls.retry_policy import Policy, current_policy
 from agentnode.replay.calls.threads import BlockingCall
 from agentnode.replay.execution.branches import Origin
-from agentnode.replay.execution.unawaited import ApprovalCoroutine, returns_coroutine
+from agentnode.replay.execution.unawaited import ApprovalCoroutine
 from agentnode.replay.journal.call import effect_of
 from coord.client import Client, Published, TaskSpec
 from coord.client.shielding import shielded

@@ -373,6 +373,7 @@ FOLDER_ORDER = {
         "replay",
         "ownership",
         "base",
+        "interpreter",
     ),
     "agentnode.replay": ("default", "strict", "calls", "execution", "journal"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),

@@ -9,14 +9,10 @@ import sysconfig
 from types import FunctionType, MethodType
 from typing import Final
 
-from agentnode.handler.nondeterminism.names import (
-    CONTEXT,
-    Function,
-    Instance,
-    definition_of,
-    member,
-)
+from agentnode.handler.nondeterminism.names import CONTEXT, Function, Instance, member
 from agentnode.handler.registry import Handler, RegistryForm
+from agentnode.interpreter.functions import globals_of, place_of
+from agentnode.interpreter.source import definition_of
 
 MAX_FUNCTIONS: Final = 200  # that a scan reads for one handler
 DURABLE: Final = frozenset(
@@ -62,10 +58,10 @@ class Application:
         return None
 
     def _is_users(self, function: FunctionType) -> bool:
-        package = str(function.__globals__.get("__name__")).partition(".")[0]
+        package = str(globals_of(function).get("__name__")).partition(".")[0]
         if package in ("agentnode", "coord"):
             return False
-        file = function.__code__.co_filename
+        file, _ = place_of(function)
         is_installed = file.startswith(_library_folders()) or "-packages/" in file
         return package == self.package or not is_installed
 

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import ast
-import contextlib
 import functools
 import inspect
-import linecache
 import sys
-import warnings
 from collections import defaultdict
 from collections.abc import Iterator
 from types import ClassMethodDescriptorType, FunctionType, MethodType, ModuleType
 from typing import Final, NamedTuple
 
 from agentnode.handler.current import current_context
-
-Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+from agentnode.interpreter.functions import captured_by, captured_names, globals_of, place_of
+from agentnode.interpreter.source import Definition
 
 CONTEXT: Final = object()  # stands for the handler's context
 _CONTEXT_TYPES: Final = ("Context", "TaskContext", "AsyncTaskContext")
@@ -37,7 +34,7 @@ class Function:
         self, node: Definition, outer: Function | FunctionType, owner: object = None
     ) -> None:
         self.node, self._outer, self.owner = node, outer, owner
-        self.file: str = outer.file if isinstance(outer, Function) else outer.__code__.co_filename
+        self.file: str = outer.file if isinstance(outer, Function) else place_of(outer)[0]
         self._bindings: dict[str, list[object]] = defaultdict(list)
         signature = node.args
         self.parameters = [*signature.posonlyargs, *signature.args, *signature.kwonlyargs]
@@ -74,9 +71,7 @@ class Function:
             return binder is not self
         outer = self._outer
         return (
-            outer.captures(name)
-            if isinstance(outer, Function)
-            else name in outer.__code__.co_freevars
+            outer.captures(name) if isinstance(outer, Function) else name in captured_names(outer)
         )
 
     def assigned_to(self, name: str) -> list[ast.expr]:
@@ -139,11 +134,9 @@ class Function:
         outer = self._outer
         if isinstance(outer, Function):
             return outer._look_up(name, depth)
-        if name not in outer.__code__.co_freevars:
-            return outer.__globals__.get(name)
-        with contextlib.suppress(ValueError):  # the variable is not assigned yet
-            return (outer.__closure__ or ())[outer.__code__.co_freevars.index(name)].cell_contents
-        return None
+        return (captured_by(outer) if name in captured_names(outer) else globals_of(outer)).get(
+            name
+        )
 
 
 def member(owner: object, name: str) -> object:
@@ -163,29 +156,6 @@ def member(owner: object, name: str) -> object:
         return MethodType(found, owner)
     is_builtin = type(found) is type(str.join) and type(owner) is not Instance
     return found.__get__(owner, kind) if is_builtin else found
-
-
-def definition_of(function: FunctionType) -> Definition | None:
-    """Return a function's syntax tree, or None if its source is not available."""
-    code = function.__code__
-    source = "".join(linecache.getlines(code.co_filename, function.__globals__))
-    return _definitions(source).get((code.co_name, code.co_firstlineno))
-
-
-@functools.lru_cache(32)
-def _definitions(source: str) -> dict[tuple[str, int], Definition]:
-    try:
-        with warnings.catch_warnings(action="ignore"):  # the import has reported them
-            tree = ast.parse(source)
-    except (SyntaxError, ValueError):
-        return {}
-    found: dict[tuple[str, int], Definition] = {}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            found[node.name, min(one.lineno for one in (node, *node.decorator_list))] = node
-        elif isinstance(node, ast.Lambda):
-            found.setdefault(("<lambda>", node.lineno), node)
-    return found
 
 
 def _own_nodes(function: Definition) -> Iterator[ast.AST]:

@@ -5,28 +5,27 @@ Threads run the same code, with calls that block and never yield."""
 from __future__ import annotations
 
 import secrets
-import sys
 import threading
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime
 from random import Random
-from types import FrameType, MethodType
+from types import MethodType
 from typing import Any, Final, TypeVar
 from uuid import UUID, uuid4
 from weakref import WeakValueDictionary
 
 from agentnode.errors import PermanentError
+from agentnode.interpreter.stack import thread_arguments
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.threads import BlockingCall, OnLoop
-from agentnode.replay.default.hints import Describer, code_of
-from agentnode.replay.execution.branches import Origin
+from agentnode.replay.default.hints import Describer
+from agentnode.replay.execution.branches import ENTRY_POINTS, Origin
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import Call, step_of
 from coord.common import clock
 
 _T = TypeVar("_T")
 
-_THREAD_STARTERS: Final = ("concurrent.futures.", "threading.")
 
 # Two threads of a run must not make equal steps concurrently, so they take turns.
 _turns: WeakValueDictionary[tuple[Run, str], threading.Lock] = WeakValueDictionary()
@@ -89,7 +88,7 @@ def _call_of(function: Callable[..., Any], origin: Origin) -> Call:
     """Return the step. Threads make their calls in any order, so the arguments of a thread's
     functions tell them apart: plain data as part of the identity, and other objects as a hint."""
     plain, objects = [], []
-    for argument in _thread_arguments():
+    for argument in thread_arguments(ENTRY_POINTS):
         try:
             plain.append(step_of(function, [argument]).identity)
         except PermanentError:
@@ -100,25 +99,4 @@ def _call_of(function: Callable[..., Any], origin: Origin) -> Call:
 
 def thread_names() -> list[str | int]:
     """Return the strings and integers that tell the caller's thread from the handler's others."""
-    return [one for one in _thread_arguments() if isinstance(one, str | int)]
-
-
-def _thread_arguments() -> Iterator[object]:
-    """Yield the arguments of the user's functions on the stack, if the handler has started this
-    thread. Yield nothing in the handler's own thread, on the event loop, and inside a step."""
-    frame: FrameType | None = sys._getframe(1)
-    frames = []
-    while frame is not None:
-        code = code_of(frame.f_code, frame.f_globals)
-        if code.is_entry_point:
-            if not f"{code.module}.".startswith(_THREAD_STARTERS):
-                return
-            break
-        if not code.is_library:
-            frames.append(frame)
-        frame = frame.f_back
-    else:
-        return
-    for one in frames:
-        count, variables = one.f_code.co_argcount + one.f_code.co_kwonlyargcount, one.f_locals
-        yield from (variables.get(name) for name in one.f_code.co_varnames[:count])
+    return [one for one in thread_arguments(ENTRY_POINTS) if isinstance(one, str | int)]

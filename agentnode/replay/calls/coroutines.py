@@ -19,6 +19,8 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
+from agentnode.interpreter.tasks import leftover_cancellations
+from agentnode.interpreter.timers import Timer
 from agentnode.replay.calls.asides import keep_unread, unread_value
 from agentnode.replay.calls.events import WaitOptions, duration_of
 from agentnode.replay.calls.retry_policy import Policy
@@ -29,7 +31,6 @@ from agentnode.replay.execution.commits import Commits, hidden_commit
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.run import Run, RunFiles, RunLocks, Send, StepFiles, Visit
 from agentnode.replay.execution.scope import Given, Scope
-from agentnode.replay.execution.task_groups import leftover_cancellations
 from agentnode.replay.execution.unreadable import keep_fields, read_recorded
 from agentnode.replay.execution.waits import Pending
 from agentnode.replay.journal.call import Call, Kind
@@ -66,8 +67,8 @@ class DurableCall:
         self._outcome = b""
         self._commits = call.kind is Kind.EFFECT
         self._pending: Pending | None = None
-        self._timeouts_at_start: dict[str, timeouts.Timer] = {}
-        self._timers: dict[str, timeouts.Timer] = {}  # at its cancellation
+        self._timeouts_at_start: dict[str, Timer] = {}
+        self._timers: dict[str, Timer] = {}  # at its cancellation
         self._expired_at_start: list[str] = []
 
     @property
@@ -188,7 +189,7 @@ class DurableCall:
         self._run.end(self._call, visit)
 
     @property
-    def _outer_timeouts(self) -> dict[str, timeouts.Timer]:
+    def _outer_timeouts(self) -> dict[str, Timer]:
         """The timeouts of the branch's ancestors that were pending when the call began."""
         timers = self._timeouts_at_start.items()
         return {at: one for at, one in timers if at not in self._expired_at_start}
@@ -624,7 +625,7 @@ class DurableCall:
             if self._task is not None and self._was_cancelled:
                 self._task.uncancel()
 
-    def _timeouts(self) -> dict[str, timeouts.Timer]:
+    def _timeouts(self) -> dict[str, Timer]:
         return {} if self._branch is None else timeouts.enclosing(self._branch)
 
     async def _cancelled(self, error: asyncio.CancelledError) -> None:

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import inspect
 import math
-import sys
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from contextvars import Context, ContextVar, copy_context
 from dataclasses import KW_ONLY
 from functools import partial
-from types import FrameType
 from typing import Final, Literal, NamedTuple
 
 from agentnode.base.durations import Duration, Share
 from agentnode.errors import PermanentError
+from agentnode.interpreter.stack import block_owner, running_frames
 from agentnode.replay.execution.run import Run
 from coord.client import OnExhausted
 from coord.client.durations import option_value
@@ -28,7 +26,6 @@ _FIELDS: Final = (
     *("backoff_max_ms", "retry_jitter_permille"),
 )
 _JITTER_PERMILLE: Final = 200
-_GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,16 +102,15 @@ class _Blocks:
 
     def __init__(self) -> None:
         self.of_handler: _Block | None = None  # the innermost one in a plain handler's own thread
-        self.of_generators: dict[FrameType, list[Policy]] = {}
+        self.of_generators: dict[object, list[Policy]] = {}
 
-    def innermost(self, frame: FrameType | None, block: _Block | None) -> Policy | None:
-        """Return the policy for a stack whose innermost ordinary block is given."""
-        while self.of_generators and frame is not None:
+    def innermost(self, block: _Block | None, thread: int = 0) -> Policy | None:
+        """Return the policy for a thread whose innermost ordinary block is given."""
+        for frame in running_frames(thread) if self.of_generators else ():
             if block is not None and id(frame) == block.frame_id:
                 break
             if policies := self.of_generators.get(frame):
                 return policies[-1]
-            frame = frame.f_back
         return None if block is None else block.policy
 
 
@@ -128,28 +124,11 @@ def retrying(run: Run, policy: Policy) -> Iterator[None]:
             " upgrade every node, run `coord cluster level raise`, and retry the task"
         )
     run.retrying = run.retrying or _Blocks()
-    with _entered(run, policy, _owner_of(sys._getframe())):
+    owner, is_generator = block_owner()
+    block = _Block(run, policy, id(owner))
+    with _in_generator(run, policy, owner) if is_generator else _in_function(block):
+        del owner  # or a suspended function would refer to its own frame
         yield
-
-
-def _owner_of(frame: FrameType) -> FrameType:
-    """Return the frame whose `with` statement has entered a block. That is not a generator which
-    `contextlib` drives, because such a one lends the block to its caller."""
-    while (caller := frame.f_back) is not None and (
-        _is_contextlib(frame) or (frame.f_code.co_flags & _GENERATOR and _is_contextlib(caller))
-    ):
-        frame = caller
-    return frame
-
-
-def _is_contextlib(frame: FrameType) -> bool:
-    return frame.f_globals.get("__name__") == "contextlib"
-
-
-def _entered(run: Run, policy: Policy, owner: FrameType) -> AbstractContextManager[None]:
-    if owner.f_code.co_flags & _GENERATOR:
-        return _in_generator(run, policy, owner)
-    return _in_function(_Block(run, policy, id(owner)))
 
 
 @contextmanager
@@ -170,7 +149,7 @@ def _in_function(block: _Block) -> Iterator[None]:
 
 
 @contextmanager
-def _in_generator(run: Run, policy: Policy, frame: FrameType) -> Iterator[None]:
+def _in_generator(run: Run, policy: Policy, frame: object) -> Iterator[None]:
     blocks: _Blocks = run.retrying
     (policies := blocks.of_generators.setdefault(frame, [])).append(policy)
     run.branches.context_for_task = partial(_context_for_task, run)
@@ -197,8 +176,7 @@ def current_policy(run: Run) -> Policy | None:
     if blocks is None:
         return None
     block = _current.get()
-    policy = blocks.innermost(sys._getframe(), block if block and block.run is run else None)
+    policy = blocks.innermost(block if block and block.run is run else None)
     if policy is None and run.branches.thread:
-        frame = sys._current_frames().get(run.branches.thread) if blocks.of_generators else None
-        return blocks.innermost(frame, blocks.of_handler)
+        return blocks.innermost(blocks.of_handler, run.branches.thread)
     return policy

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from agentnode.errors import ReplayError
+from agentnode.interpreter.timers import is_of_asyncio
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.blocking import busy_branches
 from agentnode.replay.execution.branches import Branch
@@ -43,7 +44,7 @@ async def expect_cancellation(
     def is_next() -> None:
         timers = {} if branch is None else timeouts.enclosing(branch)
         fired = [timers[name] for name in record["timeouts"] if name in timers]
-        if any(map(timeouts.is_of_asyncio, fired)) and _awaits_earlier_outcome(run, position):
+        if any(map(is_of_asyncio, fired)) and _awaits_earlier_outcome(run, position):
             # At the latest, the timeout fires by itself.
             overdue.append(loop.call_later(_POLL_S * (1 + len(overdue) / 10), look_again))
             return

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Sequence
 from types import CodeType, FrameType
 from typing import Any, Final, NamedTuple, cast
 
+from agentnode.interpreter.coroutines import suspended_frames
 from agentnode.replay.default.hints import code_of
 from agentnode.replay.default.program import Program, Reach
-from agentnode.replay.execution.blocking import suspended_frames
 from agentnode.replay.execution.branches import Branch, Branches
 
 # The code that starts a handler, a branch or a thread.
@@ -41,7 +41,7 @@ def stack_of(branches: Branches, thread: int = 0) -> list[FrameType]:
     if not branches.thread:
         branch = branches.running()
         ancestors = [
-            frame for one in list(branch.lineage())[:0:-1] for frame in suspended_frames(one)
+            frame for one in list(branch.lineage())[:0:-1] for frame in suspended_frames(one.work)
         ]
         return _outside_sdk([*ancestors, *_own_frames(getattr(branch.work, "cr_frame", None))])
     frames: list[FrameType] = []
@@ -96,7 +96,7 @@ def ahead_of(program: Program, branches: Branches, stack: Sequence[FrameType]) -
         if task is not asyncio.current_task():
             if _is_in_generator(branch):
                 return None
-            stacks.append(_outside_sdk(suspended_frames(branch)))
+            stacks.append(_outside_sdk(suspended_frames(branch.work)))
     reach = Reach(program)
     for frames in stacks:
         for frame, callee in zip(frames, [*frames[1:], None], strict=False):

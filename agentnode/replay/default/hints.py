@@ -18,6 +18,7 @@ from typing import Any, Final
 import pydantic
 
 from agentnode.replay.default import stamps
+from agentnode.replay.execution.branches import ENTRY_POINTS
 from agentnode.replay.journal.lease_paths import portable
 from agentnode.replay.journal.marks import SCALARS, digest
 
@@ -28,18 +29,6 @@ _MAX_ITEMS: Final = 16
 _MAX_TEXT: Final = 256
 _MAX_CACHED: Final = 4_096
 _LIBRARIES: Final = ("agentnode.", "coord.", "asyncio.", "contextlib.")
-# A call site ends where the handler, a branch, a thread or the enclosing step was entered.
-_ENTRY_POINTS: Final = (
-    "agentnode.runners.in_process.",
-    "agentnode.replay.journal.call.",
-    "agentnode.replay.calls.coroutines.",
-    "agentnode.replay.calls.threads.",
-    "asyncio.base_events.",
-    "asyncio.events.",
-    "asyncio.runners.",
-    "concurrent.futures.",
-    "threading.",
-)
 _PLAIN: Final = (str, bytes, int, bool, float, type(None))
 
 
@@ -51,7 +40,7 @@ class Code:
         self._code = code
         self.name = code.co_name
         self.module = module
-        self.is_entry_point = f"{module}.".startswith(_ENTRY_POINTS)
+        self.is_entry_point = f"{module}.".startswith(ENTRY_POINTS)
         self.is_library = f"{module}.".startswith(_LIBRARIES)
         self._frames: dict[int, str] = {}
         self._targets: dict[str, str] = {}

@@ -14,12 +14,25 @@ from contextvars import Context, ContextVar, copy_context
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
+from agentnode.interpreter.coroutines import frame_of, unwrapped
+from agentnode.interpreter.stack import module_of
 from agentnode.replay.execution.scope import Scope
-from agentnode.replay.execution.tracers import unwrapped
 
 HANDLER_THREAD: Final = "task-"
 """The start of the name of a handler's own thread."""
 
+# A call site ends where the handler, a branch, a thread or the enclosing step was entered.
+ENTRY_POINTS: Final = (
+    "agentnode.runners.in_process.",
+    "agentnode.replay.journal.call.",
+    "agentnode.replay.calls.coroutines.",
+    "agentnode.replay.calls.threads.",
+    "asyncio.base_events.",
+    "asyncio.events.",
+    "asyncio.runners.",
+    "concurrent.futures.",
+    "threading.",
+)
 _POOL: Final = "ThreadPoolExecutor"
 THREAD: Final = "thread"  # the hint of every thread but the handler's own
 _CLIENT: Final = "coord."  # its tasks outlive the handler that happened to start them
@@ -164,10 +177,8 @@ class Branches(ABC):
 
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
-        frame = getattr(work, "cr_frame", None)
-        if self._root_task is None or frame is None:
-            return
-        if str(frame.f_globals.get("__name__")).startswith(_CLIENT):
+        frame = frame_of(work)
+        if self._root_task is None or frame is None or module_of(frame).startswith(_CLIENT):
             return
         parent = self.running()
         parent.timeouts = None

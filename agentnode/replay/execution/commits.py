@@ -10,10 +10,9 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from agentnode.replay.execution import timeouts
+from agentnode.interpreter.timers import Timer, has_cancelled
 from agentnode.replay.execution.branches import Branch
 from agentnode.replay.execution.scope import Scope
-from agentnode.replay.execution.timeouts import Timer
 from agentnode.replay.journal.call import Call
 
 
@@ -49,14 +48,14 @@ class Commits:
         """Wait for the atomic steps that a timeout has cancelled. A `gather` raises as soon as one
         of its branches has ended, while another may still be committing."""
         for ended, timers in list(self.open.items()):
-            if any(map(timeouts.has_cancelled, timers().values())):
+            if any(map(has_cancelled, timers().values())):
                 await asyncio.wait([ended])
 
     def hidden(self, caller: Branch | None) -> TimeoutError | None:
         """Return the error for a commit that a timeout has hidden, if there is one. A branch that
         makes a call has stopped waiting for its children, so their outcomes have reached it."""
         for timer, (owner, call) in list(self._watched.items()):
-            if timeouts.has_cancelled(timer):
+            if has_cancelled(timer):
                 self.stale = self._cancelled.get(timer, [])
                 return hidden_commit(f"{call}, whose transaction has committed")
             if owner is caller:

@@ -3,25 +3,12 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from agentnode.errors import PermanentError
 from agentnode.replay.execution.scope import Scope
 from agentnode.replay.journal.call import Call
-
-_F = TypeVar("_F", bound=Callable[..., Any])
-
-
-def returns_coroutine(function: _F) -> _F:
-    """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(function)
-    # Python 3.11 only reports this flag. Whether a call runs the body depends on the bytecode.
-    code = function.__code__
-    function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
-    return function
 
 
 class ThreadCalls(dict[Coroutine[Any, Any, Any], Scope | None]):

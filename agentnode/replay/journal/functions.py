@@ -8,6 +8,7 @@ from functools import partial
 from types import MethodType
 from typing import Any, Final
 
+from agentnode.interpreter.functions import parameters_of
 from agentnode.replay.journal.call import Call, name_of
 
 _SDK: Final = ("agentnode.", "coord.integrations.")
@@ -49,14 +50,10 @@ def parameter_name(call: Call, name: str) -> str:
 
 def takes_key(call: Call) -> bool:
     """Return whether the function has a parameter `key` that the call leaves unbound."""
-    function = call.function
-    is_method = type(function) is MethodType
-    code = getattr(
-        function.__func__ if type(function) is MethodType else function, "__code__", None
-    )
-    if code is None or "key" not in code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]:
+    if "key" not in parameters_of(call.function, keyword_only=True):
         return False
-    return "key" not in code.co_varnames[: min(code.co_argcount, len(call.args) + is_method)]
+    bound = len(call.args) + (type(call.function) is MethodType)
+    return "key" not in parameters_of(call.function)[:bound]
 
 
 def key_parameter(call: Call) -> str:

@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
+from agentnode.interpreter.stack import calling_module
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths, spelled_in
 from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
@@ -72,7 +73,7 @@ class WorkspacePath(PosixPath):
 
     def __fspath__(self) -> str:
         """Of the functions in `os.path`, those that look at a file are in `genericpath`."""
-        if sys._getframe(1).f_globals.get("__name__") == "genericpath":
+        if calling_module() == "genericpath":
             _report(self)
         return str(self)
 

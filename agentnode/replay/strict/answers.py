@@ -14,10 +14,11 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from agentnode.interpreter.patches import WatchedFuture
+from agentnode.interpreter.tasks import has_unretrieved_exception
 from agentnode.replay.execution.branches import Branch
 from agentnode.replay.journal.exceptions import chain_of
 from agentnode.replay.journal.slots import Slot
-from agentnode.replay.strict.threads.futures import WatchedFuture
 
 
 @dataclass(slots=True, eq=False)
@@ -43,8 +44,7 @@ class Failure:
             return child.began_at >= self.event
         if isinstance(self.task, WatchedFuture):
             return branch is self.branch or self.task.is_read
-        # asyncio sets this flag until someone has retrieved the task's exception.
-        is_unnoticed = getattr(self.task, "_log_traceback", False) and event > self.event
+        is_unnoticed = has_unretrieved_exception(self.task) and event > self.event
         return branch is self.branch or not is_unnoticed
 
 

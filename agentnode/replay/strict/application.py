@@ -7,11 +7,11 @@ import sys
 import sysconfig
 from collections import deque
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from functools import lru_cache, partial
 from types import CellType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
+from agentnode.interpreter.functions import captured_by, cells_of, globals_of
 from agentnode.replay.strict.lists import RecentLists
 
 _OWN_PACKAGES: Final = ("agentnode", "coord")
@@ -67,12 +67,10 @@ class Application:
         """Yield the values of the global variables, and of those that the handler captures."""
         for namespace in self._namespaces():
             yield from list(namespace.values())
-        for cell in getattr(self.handler, "__closure__", None) or ():
-            with suppress(ValueError):  # it is not assigned yet
-                yield cell.cell_contents
+        yield from captured_by(self.handler).values()
 
     def _namespaces(self) -> Iterator[dict[str, object]]:
-        yield getattr(self.handler, "__globals__", {})
+        yield globals_of(self.handler)
         for name, module in list(sys.modules.items()):
             is_own = type(module) is ModuleType and not is_library(name, self.package)
             if is_own and "__file__" in vars(module):
@@ -81,9 +79,9 @@ class Application:
     def _parts_of(self, value: object) -> Iterable[object]:
         kind = type(value)
         if type(value) is FunctionType:
-            is_own = not is_library(str(value.__globals__.get("__name__")), self.package)
-            names = value.__globals__ if is_own else None
-            return value.__closure__, value.__defaults__, value.__kwdefaults__, names
+            is_own = not is_library(str(globals_of(value).get("__name__")), self.package)
+            names = globals_of(value) if is_own else None
+            return cells_of(value), value.__defaults__, value.__kwdefaults__, names
         owner = value if issubclass(kind, type) else kind
         is_own = not is_library(str(getattr(owner, "__module__", "builtins")), self.package)
         return gc.get_referents(value) if is_own or issubclass(kind, _FOLLOWED) else ()

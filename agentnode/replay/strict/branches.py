@@ -3,29 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import gc
-import sys
 import threading
 import zlib
 from collections.abc import Callable, Container, Iterator
 from enum import IntEnum
 from functools import lru_cache, partial
-from types import AsyncGeneratorType, CoroutineType, FrameType
+from types import FrameType
 from typing import Any, Final
 
-from agentnode.replay.execution import timeouts
-from agentnode.replay.execution.blocking import is_joining, is_sleeping, suspended_frames
+from agentnode.interpreter import coroutines
+from agentnode.interpreter.tasks import calling_as_completed
+from agentnode.interpreter.threads import current_job, thread_states
+from agentnode.interpreter.timers import is_waiting_with_timeout
 from agentnode.replay.execution.branches import THREAD, Branch, Branches
 from agentnode.replay.execution.scope import current_step
-from agentnode.replay.execution.tracers import is_tracer
 from agentnode.replay.journal.marks import digest
-from agentnode.replay.strict.tasks import Batch, as_completed_in, numbered_task
+from agentnode.replay.strict.tasks import Batch, numbered_task
 
-_POOL: Final = "concurrent.futures.thread"
-_IDLE: Final = ("threading", "queue", "concurrent.futures", "selectors")
-_ACQUIRING: Final = ("acquire", "__aenter__")
 _GATE: Final = "TaskContext._on_loop"  # a thread blocks there for every durable call
-_PRIMITIVES: Final = ("asyncio", "anyio", "contextlib")
 
 
 class Activity(IntEnum):
@@ -54,7 +49,7 @@ class NumberedBranches(Branches):
     def adopted(self, work: Any) -> Any:
         if (step := current_step()) is not None:
             return work if step.given is None else step.given.watched(work)
-        if (frame := as_completed_in(sys._getframe(2))) is None:
+        if (frame := calling_as_completed()) is None:
             return work
         if self._batch is None or self._batch.frame is not frame:
             self._batch = Batch(frame)
@@ -83,14 +78,14 @@ class NumberedBranches(Branches):
         if threading.get_ident() == self.thread:
             return self.root
         self.has_other_threads = True
-        job, queue = _job_in(sys._getframe())
+        job = current_job()
         found: Branch | None = getattr(self._jobs, "branch", None)
-        if found is None or found.work is not job:
-            found = self._jobs.branch = Branch(THREAD, self.root, job)
+        if found is None or found.work is not job.frame:
+            found = self._jobs.branch = Branch(THREAD, self.root, job.frame)
             found.has_waited = True  # for its thread, at least
-            found.function = _function_mark(job.f_code.co_qualname)
+            found.function = _function_mark(job.name)
             # A queued job was started with the others that run its function in its pool.
-            found.began_at = self._fan_outs.setdefault((queue, job.f_code), self.events)
+            found.began_at = self._fan_outs.setdefault((job.queue, job.code), self.events)
         self._threads[threading.get_ident()] = found
         return found
 
@@ -110,36 +105,30 @@ class NumberedBranches(Branches):
 
     def _awaits_framework(self, branch: Branch) -> bool:
         """Return whether a framework waits in this branch for another one of its tasks."""
-        frames = list(_all_frames(branch.work)) if self.frameworks else []
-        if not frames or not _awaits_tasks(frames[-1]):
-            return False
-        if branch.parent is not None:  # the task may consist of the wait alone
-            frames[:0] = _all_frames(branch.parent.work)
-        packages = (str(one.f_globals.get("__name__")).partition(".")[0] for one in frames[::-1])
-        return next((one for one in packages if one not in _PRIMITIVES), "") in self.frameworks
+        parent = branch.parent and branch.parent.work
+        return bool(self.frameworks) and (
+            coroutines.package_awaiting_tasks(branch.work, parent) in self.frameworks
+        )
 
     def _of_threads(self, in_calls: Container[object]) -> Iterator[Activity]:
         """A pool's threads are not known until they make a call, so those of all pools count."""
         older = {one.ident for one in self._older_threads}
         named = {one.ident: one.name for one in threading.enumerate()}
-        for thread, top in sys._current_frames().items():
-            frames = list(_frames_from(top))
-            modules = [str(one.f_globals.get("__name__")) for one in frames]
+        for thread, state in thread_states():
             is_own = thread == self.thread or thread in self._threads
             is_new = thread not in older and not named.get(thread, "").startswith("task-")
-            if not (is_own or is_new or _POOL in modules):
+            if not (is_own or is_new or state.is_of_pool()):
                 continue
-            if any(one.f_code.co_qualname == _GATE for one in frames):
-                queue = _job_in(top)[1]
+            if state.is_inside(_GATE):
+                queue = state.job().queue
                 branch = self.root if thread == self.thread else self._threads.get(thread)
                 if branch is not None and branch not in in_calls:  # it waits for a limit, say
-                    is_entering = any(one.f_code.co_name == "__enter__" for one in frames)
-                    yield Activity.ACQUIRING if is_entering else Activity.BUSY
+                    yield Activity.ACQUIRING if state.is_inside("__enter__") else Activity.BUSY
                 elif is_own and queue is not None and not queue.empty():
                     yield Activity.ACQUIRING
-            elif any(one.f_code.co_name == "acquire" for one in frames):
+            elif state.is_inside("acquire"):
                 yield Activity.ACQUIRING if is_own else Activity.BUSY
-            elif not modules[0].startswith(_IDLE) or (is_own and top.f_locals.get("timeout")):
+            elif not state.is_waiting() or (is_own and state.has_timeout()):
                 yield Activity.SLEEPING if is_own else Activity.BUSY
 
 
@@ -151,52 +140,11 @@ def _function_mark(name: str) -> str:
 def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
     if task.done():
         return Activity.NONE
-    if any(one.f_code.co_name.startswith(_ACQUIRING) for one in suspended_frames(branch)):
+    if coroutines.is_acquiring(branch.work):
         return Activity.ACQUIRING
-    if is_sleeping(branch) or timeouts.is_waiting_with_timeout(branch):
+    if coroutines.is_inside(branch.work, asyncio.sleep) or is_waiting_with_timeout(branch.work):
         return Activity.SLEEPING
-    if is_joining(task, branch):
+    if coroutines.is_joining(task, branch.work):
         return Activity.NONE
-    borrows = any(one.f_code is asyncio.Queue.get.__code__ for one in suspended_frames(branch))
+    borrows = coroutines.is_inside(branch.work, asyncio.Queue.get)
     return Activity.ACQUIRING if borrows else Activity.BUSY
-
-
-def _awaits_tasks(frame: FrameType) -> bool:
-    """Return whether a frame is that of `Event.wait`, or of `asyncio.wait` without a timeout."""
-    is_join = frame.f_globals.get("__name__") == "asyncio.tasks" and frame.f_code.co_name == "_wait"
-    return frame.f_code is asyncio.Event.wait.__code__ or (
-        is_join and frame.f_locals.get("timeout") is None
-    )
-
-
-def _all_frames(work: Any) -> Iterator[FrameType]:
-    """Yield the frames of a suspended coroutine, including those of async generators."""
-    while work is not None:
-        if type(work).__name__ in ("async_generator_asend", "async_generator_athrow"):
-            work = gc.get_referents(work)[0]  # the only way to reach the generator
-        if isinstance(work, AsyncGeneratorType) and work.ag_frame is not None:
-            yield work.ag_frame
-            work = work.ag_await
-        elif isinstance(work, CoroutineType) and work.cr_frame is not None:
-            yield work.cr_frame
-            work = work.cr_await
-        else:
-            return
-
-
-def _frames_from(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame is not None:
-        yield frame
-        frame = frame.f_back
-
-
-def _job_in(innermost: FrameType) -> tuple[FrameType, Any]:
-    """Return the outermost frame of a thread's present job, and the queue of its pool, if any."""
-    job = innermost
-    for frame in _frames_from(innermost):
-        module = frame.f_globals.get("__name__")
-        if module == _POOL and frame.f_code.co_name == "_worker":
-            return job, frame.f_locals.get("work_queue")
-        if module not in (_POOL, "threading") and not is_tracer(frame):
-            job = frame
-    return job, None

@@ -9,12 +9,14 @@ from __future__ import annotations
 import gc
 import inspect
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Callable, Sequence
 from operator import is_
 from types import CellType, SimpleNamespace
 from typing import Any, Final
 
 from agentnode.base.ports import JournalWrite
+from agentnode.interpreter.coroutines import WatchedCoroutine
+from agentnode.interpreter.functions import cells_of
 from agentnode.replay.journal.argument_hashes import has_fields
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.functions import inner_function, parameter_name
@@ -74,7 +76,7 @@ class Watch:
         if not self._is_watched:
             self._is_watched = True
             self.look(is_own=True)
-        return _Watched(work, self)
+        return WatchedCoroutine(work, self.look)
 
     def look(self, *, is_own: bool) -> None:
         """Note the changes since the last look. Without any, this compares references only."""
@@ -191,51 +193,4 @@ def _given_to(function: Any, reader: Reader, *, is_callback: bool) -> list[objec
     """Return the data of a function, and the cells and the object in which it can be replaced."""
     values = reader.values_of(function, (), {}, is_callback=is_callback)
     inner = inner_function(function)
-    cells = getattr(inner, "__closure__", None) if values else None
-    return [*values.values(), *(cells or ()), getattr(inner, "__self__", inner) if values else None]
-
-
-class _Watched(Coroutine[Any, Any, Any], Generator[Any, Any, Any]):
-    """A coroutine whose changes a `Watch` tells from those of others. It has the attributes by
-    which the SDK follows a chain of awaits."""
-
-    def __init__(self, work: Any, watch: Watch) -> None:
-        self.cr_await, self._watch, self._awaits_thread = work, watch, False
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.cr_await, name)
-
-    def __await__(self) -> Generator[Any, Any, Any]:
-        return self
-
-    def send(self, value: Any) -> Any:
-        return self._resume(self.cr_await.send, value)
-
-    def throw(self, *error: Any) -> Any:
-        return self._resume(self.cr_await.throw, *error)
-
-    def close(self) -> None:
-        self.cr_await.close()
-
-    def _resume(self, resume: Callable[..., Any], *args: Any) -> Any:
-        self._watch.look(is_own=self._awaits_thread)
-        try:
-            awaited = resume(*args)
-        finally:
-            self._watch.look(is_own=True)
-        self._awaits_thread = _is_for_thread(awaited) or _calls_anyio_thread(self.cr_await)
-        return awaited
-
-
-def _is_for_thread(future: object) -> bool:
-    """Return whether a future is that of `asyncio.to_thread` or `run_in_executor`."""
-    callbacks = getattr(future, "_callbacks", None) or ()
-    return any("_chain_future" in getattr(one, "__qualname__", "") for one, _ in callbacks)
-
-
-def _calls_anyio_thread(work: Any) -> bool:
-    while (code := getattr(work, "cr_code", None)) is not None:
-        if code.co_name == "run_sync_in_worker_thread":
-            return True
-        work = work.cr_await
-    return False
+    return [*values.values(), *cells_of(inner), getattr(inner, "__self__", inner)] if values else []

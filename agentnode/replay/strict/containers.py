@@ -10,6 +10,10 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
+from agentnode.interpreter.tasks import unfinished_items
+
+_GLOBAL_GENERATOR: Final = getattr(random.getstate, "__self__", None)
+
 
 def _of_buffer(buffer: Any) -> object:
     return None if buffer.closed else buffer.getvalue()
@@ -17,7 +21,7 @@ def _of_buffer(buffer: Any) -> object:
 
 def _of_generator(generator: random.Random) -> object:
     """The one behind `random.choice` is outside the run, as is the system's."""
-    is_outside = generator is vars(random)["_inst"] or isinstance(generator, random.SystemRandom)
+    is_outside = generator is _GLOBAL_GENERATOR or isinstance(generator, random.SystemRandom)
     return None if is_outside else generator.getstate()[1]
 
 
@@ -64,7 +68,7 @@ _READERS: Final[dict[str, Callable[[Any], object]]] = {
 _STATES: Final[dict[str, Callable[[Any], object]]] = {
     "_queue.SimpleQueue": lambda one: one.qsize(),
     "asyncio.locks.Event": lambda one: one.is_set(),
-    "asyncio.queues.Queue": lambda one: (one.qsize(), one._unfinished_tasks),
+    "asyncio.queues.Queue": lambda one: (one.qsize(), unfinished_items(one)),
     "queue.Queue": lambda one: (one.qsize(), one.unfinished_tasks),
     "threading.Event": lambda one: one.is_set(),
 }

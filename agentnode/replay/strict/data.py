@@ -43,6 +43,7 @@ import msgpack
 import pydantic
 
 from agentnode.base.outcome import text_of
+from agentnode.interpreter.functions import captured_by, defaults_of, globals_of, is_nested
 from agentnode.replay.journal.exceptions import type_name
 from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
@@ -203,7 +204,7 @@ class Reader:
         if kwargs:
             found.update(sorted(kwargs.items()))
         if type(function) is FunctionType:
-            if "<" in function.__code__.co_qualname and not _is_global(function):
+            if is_nested(function) and not _is_global(function):
                 found.update(self._captured(function))
         elif type(function) is MethodType:
             found.update(self._bound(function.__self__, function.__func__))
@@ -234,16 +235,10 @@ class Reader:
         return found
 
     def _captured(self, function: FunctionType) -> dict[str, Any]:
-        if is_library(str(function.__globals__.get("__name__")), self._application.package):
+        if is_library(str(globals_of(function).get("__name__")), self._application.package):
             wrapped = getattr(function, "__wrapped__", None)  # a decorator's state is its own
             return {} if wrapped is None else self.values_of(wrapped, (), {})
-        code = function.__code__
-        names = reversed(code.co_varnames[: code.co_argcount])
-        found = dict(zip(names, reversed(function.__defaults__ or ()), strict=False))
-        found.update(function.__kwdefaults__ or {})
-        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-            with suppress(ValueError):  # it is not assigned yet
-                found[name] = cell.cell_contents
+        found = defaults_of(function) | captured_by(function)
         return {CAPTURED + name: found[name] for name in sorted(found)}
 
     def read(self, values: dict[str, Any]) -> Data:

@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 
 import pydantic
 
+from agentnode.interpreter.patches import wrap_default_factory
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
@@ -66,23 +67,15 @@ def prepare(application: Application) -> None:
 
 @lru_cache(4_096)
 def _factories_of(kind: type, package: str) -> dict[str, _Remembering]:
-    """Wrap the factories of a dataclass, which `__init__` keeps in its closure, and return them."""
+    """Wrap the factories of a dataclass, and return them."""
     if is_library(str(kind.__module__), package) or not dataclasses.is_dataclass(kind):
         return {}
-    found: dict[str, _Remembering] = {}
-    for base in kind.__mro__:
-        init = vars(base).get("__init__")
-        names = getattr(getattr(init, "__code__", None), "co_freevars", ())
-        cells = dict(zip(names, getattr(init, "__closure__", None) or (), strict=False))
-        for field in dataclasses.fields(kind):
-            cell = cells.get(f"_dflt_{field.name}") or cells.get(f"__dataclass_dflt_{field.name}__")
-            if cell is None or field.default_factory in (dataclasses.MISSING, *EMPTY_FACTORIES):
-                continue
-            if cell.cell_contents is field.default_factory:
-                cell.cell_contents = _Remembering(cell.cell_contents)
-            if isinstance(cell.cell_contents, _Remembering):
-                found.setdefault(field.name, cell.cell_contents)
-    return found
+    return {
+        field.name: wrapper
+        for field in dataclasses.fields(kind)
+        if field.default_factory not in (dataclasses.MISSING, *EMPTY_FACTORIES)
+        and (wrapper := wrap_default_factory(kind, field.name, field.default_factory, _Remembering))
+    }
 
 
 @lru_cache(4_096)

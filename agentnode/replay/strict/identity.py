@@ -18,6 +18,7 @@ import pydantic_core
 
 from agentnode.base.mistakes import missing_function, not_a_function
 from agentnode.errors import PermanentError
+from agentnode.interpreter.functions import code_object, is_nested
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.call import CHILD, Call, Kind, check_key, is_decision, name_of
 from agentnode.replay.journal.functions import inner_function, key_parameter, takes_key
@@ -187,7 +188,7 @@ def _is_named_globally(function: object) -> bool:
     """Return whether a function is defined at the top of a module or of such a class."""
     if type(function) is not FunctionType or function is asyncio.to_thread:
         return False
-    return "<" not in function.__code__.co_qualname + function.__qualname__
+    return not is_nested(function) and "<" not in function.__qualname__
 
 
 def _named_after(call: Call, name: str, data: Data) -> Call:
@@ -205,7 +206,7 @@ def code_of(call: Call) -> object:
     function = inner_function(call.function)
     is_lambda = type(function) is FunctionType and function.__name__ == "<lambda>"
     # The compiler duplicates `finally` blocks, but equal code objects compare equal.
-    return function.__code__ if is_lambda else None
+    return code_object(function) if is_lambda else None
 
 
 class Counts:

@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
 from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.interpreter.functions import place_of
+from agentnode.interpreter.stack import calling_site
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
@@ -33,10 +35,9 @@ from agentnode.replay.strict.records import (
 from agentnode.replay.strict.rules.failures import FailureRules
 from agentnode.replay.strict.rules.mistakes import MistakeRules
 from agentnode.replay.strict.rules.parking import ParkingRules
-from agentnode.replay.strict.rules.threads import ThreadRules, site_of
+from agentnode.replay.strict.rules.threads import ThreadRules
 from coord.client.journal_types import STRICT_HINT
 
-_SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib")
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
@@ -45,14 +46,12 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
     """Identifies each call, matches it with its record, and admits it."""
 
     def _origin(self, scope: Scope | None, function: object) -> Origin:
-        frame = sys._getframe(3)  # the frames before it are the SDK's
-        while _is_sdk(frame.f_globals.get("__name__")) and frame.f_back is not None:
-            frame = frame.f_back
+        site = calling_site()
         thread = self.branches.calling() if self.in_threads else None
         if scope is None and self.branches.has_other_threads:
-            self.check_threads(frame)
+            self.check_threads(site)
         inside = "" if scope is None else scope.slot.scope
-        return Origin(site_of(frame), scope, inside, handling=sys.exception(), thread=thread)
+        return Origin(site, scope, inside, handling=sys.exception(), thread=thread)
 
     def step_of(
         self,
@@ -69,9 +68,9 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
 
     def _refuse_lambda(self, function: Any) -> NoReturn:
         """Nothing has run under a wrong identity yet, so the run can wait for corrected code."""
-        code = inner_function(function).__code__
+        file, line = place_of(inner_function(function))
         reason = (
-            f"the lambda at {code.co_filename.rpartition('/')[2]}:{code.co_firstlineno} has no name"
+            f"the lambda at {file.rpartition('/')[2]}:{line} has no name"
             " by which a replay could recognize its step. Give the call a key, as in"
             ' ctx.step(lambda: ..., key="fetch"), or pass a named function'
         )
@@ -295,11 +294,6 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 if judge is not None and record is not None:
                     self.differs(judge.difference(record))
                     raise self.suspension()
-
-
-@functools.lru_cache(1_024)
-def _is_sdk(module: object) -> bool:
-    return str(module).startswith(_SDK)
 
 
 @functools.lru_cache(1_024)

@@ -6,17 +6,15 @@ passes a request on untouched unless the calling context has an `observer`."""
 
 from __future__ import annotations
 
-import functools
 import json
-import sys
-import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, closing, nullcontext
 from contextvars import ContextVar
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any
 
 from agentnode import Overloaded
+from agentnode.interpreter.patches import is_wrapped_http_client, wrap_http_clients
 from coord.integrations.model_calls import admission, errors
 from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prompts import Prompt, read_prompt
@@ -24,42 +22,22 @@ from coord.integrations.model_calls.replies import Reply
 from coord.integrations.model_calls.resending import Sending
 from coord.integrations.model_calls.unlisted import UnlistedRequest
 
-# Both libraries call this for each request on the wire. A wrapper around the public `send` would
-# change how the `openai` client reads all responses, even outside handlers.
-_SEND: Final = "_send_single_request"
-_LIBRARIES: Final = ("httpx", "httpx2")
-
 observer: ContextVar[Callable[[Prompt | None, str, Any], Observation | None] | None] = ContextVar(
     "model_observer", default=None
 )
 """Is called before each POST request is sent, with its prompt if it is a known kind of model call,
 its URL, and the request itself."""
 
-_installed: set[str] = set()
-_lock: Final = threading.Lock()
-
 
 def install() -> None:
     """Wrap the clients of the libraries that are loaded."""
-    for name in _LIBRARIES:
-        library: Any = sys.modules.get(name)
-        if name in _installed or not hasattr(getattr(library, "AsyncClient", None), _SEND):
-            continue
-        with _lock:
-            for kind, wrap in (library.Client, _blocking), (library.AsyncClient, _asynchronous):
-                # One library's name may be an alias of the other.
-                if not hasattr(getattr(kind, _SEND), "observes_models"):
-                    admit = admission.blocking if wrap is _blocking else admission.asynchronous
-                    wrapper = admit(wrap(getattr(kind, _SEND)))
-                    wrapper.observes_models = True
-                    setattr(kind, _SEND, wrapper)
-            _installed.add(name)
+    wrap_http_clients(_blocking, _asynchronous)
 
 
 def is_observable(client: object) -> bool:
     """Return whether the requests of this HTTP client pass through the wrapper."""
     install()
-    return hasattr(getattr(client, _SEND, None), "observes_models")
+    return is_wrapped_http_client(client)
 
 
 def _blocking(send: Any) -> Any:
@@ -78,7 +56,6 @@ def _blocking(send: Any) -> Any:
             _stop_futile_retries(response)
         return response
 
-    @functools.wraps(send)
     def wrapper(client: Any, request: Any) -> Any:
         sending = Sending(request)
         while (seen := _observe(request)) is not None:
@@ -89,7 +66,7 @@ def _blocking(send: Any) -> Any:
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return send(client, request)
 
-    return wrapper
+    return admission.blocking(wrapper)
 
 
 def _asynchronous(send: Any) -> Any:
@@ -110,7 +87,6 @@ def _asynchronous(send: Any) -> Any:
             _stop_futile_retries(response)
         return response
 
-    @functools.wraps(send)
     async def wrapper(client: Any, request: Any) -> Any:
         sending = Sending(request)
         while (seen := _observe(request)) is not None:
@@ -121,7 +97,7 @@ def _asynchronous(send: Any) -> Any:
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return await send(client, request)
 
-    return wrapper
+    return admission.asynchronous(wrapper)
 
 
 def _is_watched_read(request: Any) -> bool:

@@ -8,6 +8,7 @@ from functools import partial
 from types import FunctionType
 from typing import Any, Final, TypeAlias
 
+from agentnode.interpreter.functions import parameters_of
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.inputs.plain import plain_copy
 
@@ -84,7 +85,7 @@ def _positional_names(function: Any) -> Sequence[str]:
     is_bound = inspect.ismethod(function)
     plain = function.__func__ if is_bound else function
     if type(plain) is FunctionType and not plain.__dict__:  # `inspect.signature` is slow
-        return plain.__code__.co_varnames[is_bound : plain.__code__.co_argcount]
+        return parameters_of(plain)[is_bound:]
     try:
         parameters = inspect.signature(function).parameters
     except (TypeError, ValueError, NameError):

@@ -14,6 +14,7 @@ from agentnode.base.outcome import (
     Outcome,
     bounded,
 )
+from agentnode.interpreter.patches import future_of
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.escaping import child_in
@@ -28,7 +29,6 @@ from agentnode.replay.strict.records import (
     name_and_data,
 )
 from agentnode.replay.strict.rules.state import RunState
-from agentnode.replay.strict.threads.futures import future_of
 
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (

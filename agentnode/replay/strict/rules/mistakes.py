@@ -10,6 +10,7 @@ from typing import Any, Final, NoReturn
 
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError, ReplayError
+from agentnode.interpreter.functions import cells_of
 from agentnode.replay.execution.scope import Given
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import is_of_application
@@ -60,7 +61,7 @@ class MistakeRules(RunState):
 
     def given_to(self, call: Call, slot: Slot) -> Given | None:
         data = call.data
-        is_plain = type(function := call.function) is FunctionType and not function.__closure__
+        is_plain = type(function := call.function) is FunctionType and not cells_of(function)
         if data is None or (is_plain and not data.images) or not is_of_application(call):
             return None
         is_alone = self.branches.is_sequential and not self._visits[slot].was_held

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import threading
 from functools import cached_property
-from types import FrameType
 from typing import Final, NoReturn
 
+from agentnode.interpreter.patches import watch_timeouts
+from agentnode.interpreter.threads import held_locks
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.strict.application import is_library
 from agentnode.replay.strict.rules.state import RunState
-from agentnode.replay.strict.threads import waits
-from agentnode.replay.strict.threads.locks import held_locks
 
 _TIMEOUT: Final = (
     "the handler stopped waiting for its other threads after a timeout, and they make durable"
@@ -35,12 +34,12 @@ class ThreadRules(RunState):
 
     def watch_thread(self) -> None:
         super().watch_thread()
-        waits.watch(self._on_timeout)
+        watch_timeouts(self._on_timeout)
 
-    def _on_timeout(self, frame: FrameType) -> None:
-        if not self.is_recording or current_step() is not None or not self._is_own(frame):
+    def _on_timeout(self, module: str, site: str) -> None:
+        if not self.is_recording or current_step() is not None or not self._is_own(module):
             return
-        self._timed_out_at = site_of(frame)
+        self._timed_out_at = site
         if self.branches.has_other_threads:
             self._stop_after_timeout()
 
@@ -52,22 +51,16 @@ class ThreadRules(RunState):
                 raise self.suspension()
         self.reject(_TIMEOUT, self._timed_out_at)
 
-    def check_threads(self, frame: FrameType) -> None:
+    def check_threads(self, site: str) -> None:
         """Check a call outside any step, once other threads make calls too."""
         if not self.is_recording:
             return
         if self._timed_out_at:
             self._stop_after_timeout()
         thread = threading.get_ident()
-        for name, lock in held_locks(frame, self._is_own):
+        for name, lock in held_locks(self._is_own):
             if self._holders.setdefault(lock, thread) != thread:
-                self.reject(_LOCK.format(name=name), site_of(frame))
+                self.reject(_LOCK.format(name=name), site)
 
-    def _is_own(self, frame: FrameType) -> bool:
-        package = self._identities.application.package
-        return not is_library(str(frame.f_globals.get("__name__")), package)
-
-
-def site_of(frame: FrameType) -> str:
-    """Return the file and line of a frame, for messages."""
-    return f"{frame.f_code.co_filename.rpartition('/')[2]}:{frame.f_lineno}"
+    def _is_own(self, module: str) -> bool:
+        return not is_library(module, self._identities.application.package)

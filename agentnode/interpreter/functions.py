@@ -1,0 +1,82 @@
+"""Questions about a function: where it is defined, what it takes, and what it has captured.
+
+An argument of type `object` may be any callable. One without Python code gets an empty answer."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from types import (
+    CellType,
+    CodeType,
+    FunctionType,
+)
+from typing import Any, TypeVar
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+
+
+def code_object(function: object) -> CodeType | None:
+    """Return what all functions from one `def` or `lambda` have in common."""
+    return getattr(function, "__code__", None)
+
+
+def place_of(function: object) -> tuple[str, int]:
+    """Return the file and the first line of a function."""
+    code = code_object(function)
+    return ("", 0) if code is None else (code.co_filename, code.co_firstlineno)
+
+
+def is_nested(function: FunctionType) -> bool:
+    """Return whether a function is a lambda or is defined in another, whatever its name says."""
+    return "<" in function.__code__.co_qualname
+
+
+def globals_of(function: object) -> dict[str, Any]:
+    """Return the variables of the module that defines a function."""
+    return getattr(function, "__globals__", {})
+
+
+def parameters_of(function: object, *, keyword_only: bool = False) -> tuple[str, ...]:
+    """Return the positional parameters, optionally followed by the keyword-only ones. This is much
+    faster than `inspect.signature`, but does not look through decorators."""
+    if (code := code_object(function)) is None:
+        return ()
+    return code.co_varnames[: code.co_argcount + (code.co_kwonlyargcount if keyword_only else 0)]
+
+
+def defaults_of(function: FunctionType) -> dict[str, Any]:
+    """Return the default values of a function's parameters."""
+    names, values = parameters_of(function), function.__defaults__ or ()
+    return dict(zip(names[::-1], values[::-1], strict=False)) | (function.__kwdefaults__ or {})
+
+
+def cells_of(function: object) -> tuple[CellType, ...]:
+    """Return the objects that hold a function's captured variables."""
+    return getattr(function, "__closure__", None) or ()
+
+
+def captured_names(function: object) -> tuple[str, ...]:
+    """Return the names of a function's captured variables."""
+    return getattr(code_object(function), "co_freevars", ())
+
+
+def captured_by(function: object) -> dict[str, Any]:
+    """Return the values of a function's captured variables."""
+    found = {}
+    for name, cell in zip(captured_names(function), cells_of(function), strict=False):
+        with suppress(ValueError):  # it is not assigned yet
+            found[name] = cell.cell_contents
+    return found
+
+
+def returns_coroutine(function: _F) -> _F:
+    """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
+    if sys.version_info >= (3, 12):
+        return inspect.markcoroutinefunction(function)
+    # Python 3.11 only reports this flag. Whether a call runs the body depends on the bytecode.
+    code = function.__code__
+    function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
+    return function

@@ -1,0 +1,125 @@
+"""The SDK's changes to classes and objects that it does not own. Each is made on first use.
+
+docs/reference/process-changes.md lists them for users."""
+
+from __future__ import annotations
+
+import functools
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from types import (
+    FrameType,
+)
+from typing import Any, Final
+
+from agentnode.interpreter.functions import captured_names, cells_of
+from agentnode.interpreter.stack import frames_from, module_of, site_of
+
+_WAITING: Final = ("concurrent.futures._base", "queue")
+# httpx calls this for each request on the wire. A wrapper around the public `send` would change how
+# the `openai` client reads all responses, even outside handlers.
+_SEND: Final = "_send_single_request"
+
+_Wrap = Callable[[Any], Any]
+_wrapped: Final[set[tuple[type, str]]] = set()
+_wrapping: Final = threading.Lock()
+_watched: Final = threading.local()
+
+
+def _wrap_once(kind: type, name: str, wrap: _Wrap) -> None:
+    if (kind, name) in _wrapped:
+        return
+    with _wrapping:
+        if not hasattr(original := getattr(kind, name), "wrapped_by_agentnode"):
+            wrapper = functools.wraps(original)(wrap(original))
+            vars(wrapper)["wrapped_by_agentnode"] = True
+            setattr(kind, name, wrapper)
+        _wrapped.add((kind, name))
+
+
+def wrap_http_clients(blocking: _Wrap, asynchronous: _Wrap) -> None:
+    """Wrap the method that sends one request in `httpx` and `httpx2`, if they are loaded."""
+    for library in map(sys.modules.get, ("httpx", "httpx2")):
+        if library and hasattr(getattr(library, "AsyncClient", None), _SEND):
+            _wrap_once(library.Client, _SEND, blocking)
+            _wrap_once(library.AsyncClient, _SEND, asynchronous)
+
+
+def is_wrapped_http_client(client: object) -> bool:
+    """Return whether the requests of a client pass through such a wrapper."""
+    return hasattr(getattr(client, _SEND, None), "wrapped_by_agentnode")
+
+
+def watch_timeouts(on_timeout: Callable[[str, str], None]) -> None:
+    """Until the next call in this thread, call the method `on_timeout` whenever its wait for a
+    future or a queue expires. It gets the waiting module and line, and may raise an exception.
+
+    Futures and queues keep no trace of an expired wait, but they all use `Condition.wait`."""
+    _wrap_once(threading.Condition, "wait", _reporting_timeouts)
+    _watched.on_timeout = weakref.WeakMethod(on_timeout)  # the thread outlives its object
+
+
+def _reporting_timeouts(original: Callable[..., bool]) -> Callable[..., bool]:
+    def wait(self: threading.Condition, timeout: float | None = None) -> bool:
+        is_notified = original(self, timeout)
+        if not is_notified and hasattr(_watched, "on_timeout"):
+            on_timeout, frame = _watched.on_timeout(), _waiter_of(sys._getframe(1))
+            if on_timeout is not None and frame is not None:
+                on_timeout(module_of(frame), site_of(frame))
+        return is_notified
+
+    return wait
+
+
+def _waiter_of(frame: FrameType | None) -> FrameType | None:
+    """Return the caller of a future or a queue. An event alone is a way to sleep."""
+    is_waiting = False
+    while frame and (module := module_of(frame)) in ("threading", *_WAITING):
+        is_waiting |= module in _WAITING
+        frame = frame.f_back
+    return frame if is_waiting else None
+
+
+class WatchedFuture(Future[Any]):
+    """Knows whether any code has asked how its job ended. `result`, `exception` and the
+    functions that wait for an exception all read `_exception`."""
+
+    is_read = False
+
+    @property
+    def _exception(self) -> BaseException | None:
+        self.is_read = True
+        found: BaseException | None = vars(self)["_exception"]
+        return found
+
+    @_exception.setter
+    def _exception(self, error: BaseException | None) -> None:
+        vars(self)["_exception"] = error
+
+
+def future_of(job: FrameType | None) -> WatchedFuture | None:
+    """Return the future of the running job with this outermost frame, and watch it from now on.
+    Return None unless a `ThreadPoolExecutor` runs the job."""
+    callers = frames_from(job.f_back if isinstance(job, FrameType) else None)
+    item = next((one for one in callers if one.f_code.co_qualname == "_WorkItem.run"), None)
+    future = None if item is None else getattr(item.f_locals.get("self"), "future", None)
+    if type(future) is Future:
+        future.__class__ = WatchedFuture
+    return future if isinstance(future, WatchedFuture) else None
+
+
+def wrap_default_factory(kind: type, field: str, factory: object, wrapper: type) -> Any:
+    """Wrap the factory of a dataclass's field, which `__init__` keeps in its closure, unless it is
+    already wrapped. Return the instance of `wrapper`, or None if no `__init__` has the factory."""
+    found = None
+    for init in (vars(base).get("__init__") for base in kind.__mro__):
+        cells = dict(zip(captured_names(init), cells_of(init), strict=False))
+        if cell := cells.get(f"_dflt_{field}") or cells.get(f"__dataclass_dflt_{field}__"):
+            if cell.cell_contents is factory:
+                cell.cell_contents = wrapper(factory)
+            if found is None and isinstance(cell.cell_contents, wrapper):
+                found = cell.cell_contents
+    return found

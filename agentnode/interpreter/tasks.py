@@ -1,0 +1,66 @@
+"""Questions about asyncio's tasks that its public interface does not answer."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+import traceback
+from collections.abc import Sequence
+from types import (
+    FrameType,
+)
+from typing import Any, Final
+
+from agentnode.interpreter.stack import frames_from, module_of
+
+_AS_COMPLETED: Final = asyncio.as_completed.__code__
+_GATHER: Final = asyncio.gather.__code__
+_TASKS: Final = vars(asyncio.tasks)
+_MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
+
+
+def calling_as_completed() -> FrameType | None:
+    """Return the frame of the `as_completed` that is creating a task, if it is."""
+    is_own_task = True
+    for frame in frames_from(sys._getframe(1)):
+        if (code := frame.f_code) is _AS_COMPLETED:
+            return frame if is_own_task else None
+        if code is _GATHER or code.co_flags & inspect.CO_COROUTINE:
+            break
+        if frame.f_globals is _TASKS:  # the frames below `ensure_future` only wrap `create_task`
+            is_own_task |= code.co_name == "ensure_future"
+        elif not module_of(frame).startswith(_MACHINERY):
+            is_own_task = False  # a generator that it consumes may create tasks of its own
+    return None
+
+
+def awaitables_of(as_completed: FrameType) -> Sequence[object]:
+    """Return the argument of an `as_completed`, if that has an order."""
+    given = as_completed.f_locals.get("fs")
+    return given if isinstance(given, Sequence) else ()
+
+
+def has_unretrieved_exception(task: asyncio.Task[Any] | None) -> bool:
+    """Return whether a task has failed, and no code has asked for its exception yet."""
+    return getattr(task, "_log_traceback", False)
+
+
+def unfinished_items(queue: Any) -> int:
+    """Return how many items of an `asyncio.Queue` still lack their `task_done`."""
+    return int(queue._unfinished_tasks)
+
+
+def leftover_cancellations(error: BaseException | None) -> int:
+    """Return how many cancellations the task groups behind this error have left pending. Before
+    Python 3.13, a group leaves one if a child fails after the end of its block."""
+    groups, seen = set[int](), set[int]()
+    while sys.version_info < (3, 13) and error is not None and id(error) not in seen:
+        seen.add(id(error))
+        for frame, _ in traceback.walk_tb(error.__traceback__):
+            if frame.f_code.co_qualname == "TaskGroup.__aexit__":
+                group, has_ended = frame.f_locals.get("self"), frame.f_locals.get("et") is None
+                if has_ended and getattr(group, "_parent_cancel_requested", False):
+                    groups.add(id(group))
+        error = error.__context__
+    return len(groups)

@@ -1,0 +1,152 @@
+"""Which timeouts of asyncio and anyio enclose the point at which a coroutine is suspended.
+
+asyncio offers no list of a task's timeouts, so they are looked up in its frames."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import math
+import sys
+import weakref
+from collections.abc import Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack
+from itertools import zip_longest
+from types import (
+    FunctionType,
+    MethodType,
+)
+from typing import Any, Final, NamedTuple
+
+from agentnode.interpreter.coroutines import await_chain
+
+# `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
+_WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
+# What `async for` and `anext` await.
+_GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
+_EXITS: Final = ("__aexit__", "__exit__")
+_CLOCK_RESOLUTION_S: Final = 0.001
+_rescheduled: Final = weakref.WeakKeyDictionary[asyncio.Future[None], float]()
+
+
+class _Waiter(NamedTuple):
+    """The timeout of one of these functions, with the methods of an `asyncio.Timeout`."""
+
+    future: asyncio.Future[None]
+    handle: asyncio.TimerHandle
+    awaited: asyncio.Future[Any] | None  # by `wait_for`, which cancels it
+
+    def when(self) -> float:
+        return _rescheduled.get(self.future, self.handle.when())
+
+    def expired(self) -> bool:
+        is_due = self.when() <= self.future.get_loop().time() + _CLOCK_RESOLUTION_S
+        return is_due and self.future.done() and not self.future.cancelled()
+
+    def reschedule(self, when: float) -> None:
+        if self.future.done():
+            return
+        if when <= self.future.get_loop().time():
+            self.future.set_result(None)
+        else:
+            self.handle.cancel()
+            _rescheduled[self.future] = when
+            handle = self.future.get_loop().call_at(when, self.reschedule, -math.inf)
+            self.future.add_done_callback(lambda _: handle.cancel())
+
+
+class _Deadline(NamedTuple):
+    """An `anyio.CancelScope` that has a deadline, with the methods of an `asyncio.Timeout`."""
+
+    scope: Any
+
+    def when(self) -> float:
+        return float(self.scope.deadline)
+
+    def expired(self) -> bool:
+        """The handler, or the failure of a group's task, may have cancelled the scope earlier."""
+        is_due = self.scope.deadline <= asyncio.get_running_loop().time()
+        return bool(is_due and self.scope.cancel_called)
+
+    def reschedule(self, when: float) -> None:
+        self.scope.deadline = when  # `fail_after` raises TimeoutError only once this has passed
+
+
+Timer = asyncio.Timeout | _Waiter | _Deadline
+
+
+def is_of_asyncio(timer: Timer) -> bool:
+    """Return False for a deadline of anyio."""
+    return not isinstance(timer, _Deadline)
+
+
+def is_waiting_with_timeout(work: Any) -> bool:
+    """Return whether a coroutine is in an `asyncio.wait` that will return by itself."""
+    return any(type(one) is _Waiter and one.awaited is None for one in timers_of(work))
+
+
+def has_cancelled(timer: Timer) -> bool:
+    """Return whether a timeout has cancelled what it encloses, which `asyncio.wait` never does."""
+    if not isinstance(timer, _Waiter):
+        return timer.expired()
+    work = timer.awaited
+    if work is None or not (work.done() and timer.expired()):
+        return False
+    return work.cancelled() or isinstance(work.exception(), asyncio.CancelledError)  # a `gather`
+
+
+def timers_of(work: Any) -> Iterator[Timer]:
+    """Yield the timeouts. Callers store their positions, so the order must never change."""
+    stacks: list[Any] = []
+    others: list[object] = []
+    for one, frame in await_chain(work, *_GENERATOR_AWAITABLES):
+        if getattr(one, "cr_running", False):
+            break
+        if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
+            names = frame.f_locals
+            if names.get("timeout_handle") is not None:
+                yield _Waiter(names["waiter"], names["timeout_handle"], names.get("fut"))
+        elif frame.f_code.co_name == "__aexit__":  # a task group waits here for its tasks
+            others.append(frame.f_locals.get("self"))
+        yield from _entered(gc.get_referents(one), stacks, others)
+    while stacks:
+        yield from _entered([leave for _, leave in stacks.pop()._exit_callbacks], stacks, others)
+    if "anyio._backends._asyncio" in sys.modules:  # entering a cancel scope imports it
+        yield from _deadlines(others)
+
+
+def _deadlines(managers: Sequence[object]) -> Iterator[_Deadline]:
+    anyio, groups = sys.modules["anyio"], sys.modules["anyio.abc"].TaskGroup
+    for manager in managers:
+        scope = manager.cancel_scope if isinstance(manager, groups) else manager
+        if isinstance(scope, anyio.CancelScope) and math.isfinite(scope.deadline):
+            yield _Deadline(scope)
+
+
+def _entered(
+    objects: Sequence[Any], stacks: list[Any], others: list[object]
+) -> Iterator[asyncio.Timeout]:
+    """Yield the asyncio timeouts among the context managers on a frame's stack. Add the exit stacks
+    among them to `stacks`, and the rest to `others`."""
+    for manager in _managers(objects):
+        if isinstance(manager, asyncio.Timeout):
+            if manager.when() is not None:
+                yield manager
+        elif isinstance(manager, AsyncExitStack | ExitStack):
+            stacks.append(manager)
+        elif type(manager).__module__ == "contextlib":
+            yield from _entered(gc.get_referents(getattr(manager, "gen", None)), stacks, others)
+        else:
+            others.append(manager)
+
+
+def _managers(objects: Sequence[Any]) -> Iterator[object]:
+    """Each `with` block keeps its exit method on the stack: as a bound method, or from Python 3.14
+    as a function that is followed by the context manager."""
+    for one, following in zip_longest(objects, objects[1:]):
+        if type(one) is MethodType and getattr(one, "__name__", "") in _EXITS:
+            yield one.__self__
+        elif type(one) is FunctionType and any(
+            one is getattr(type(following), name, None) for name in _EXITS
+        ):
+            yield following

@@ -1,1 +1,0 @@
-"""What a strict run notices about the threads of a plain handler."""
