@@ -38,6 +38,7 @@ inputs:
       - coord.v1.Tasks.Claim
       - coord.v1.Tasks.Complete
       - coord.v1.Tasks.Fail
+      - coord.v1.Tasks.Find
       - coord.v1.Tasks.Heartbeat
       - coord.v1.Tasks.Release
       - coord.v1.Tasks.Submit

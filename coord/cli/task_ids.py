@@ -1,6 +1,6 @@
 """Finds a command's tasks by their idempotency keys, such as the `id` of `agent.run`.
 
-Nodes have no read by key, so this searches a bounded number of tasks."""
+The queue is not known, so this searches a bounded number of tasks."""
 
 from __future__ import annotations
 

@@ -98,14 +98,16 @@ class CloseSessionResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class ListSessionsRequest(_message.Message):
-    __slots__ = ("kind", "limit", "after_session_id")
+    __slots__ = ("kind", "limit", "after_session_id", "session_id")
     KIND_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     kind: str
     limit: int
     after_session_id: int
-    def __init__(self, kind: _Optional[str] = ..., limit: _Optional[int] = ..., after_session_id: _Optional[int] = ...) -> None: ...
+    session_id: int
+    def __init__(self, kind: _Optional[str] = ..., limit: _Optional[int] = ..., after_session_id: _Optional[int] = ..., session_id: _Optional[int] = ...) -> None: ...
 
 class SessionInfo(_message.Message):
     __slots__ = ("session_id", "kind", "name", "labels", "queues", "slots", "ttl_ms", "remaining_ms", "tasks_held", "locks_held", "create_revision", "opened_unix_ms", "stuck_task_ids")

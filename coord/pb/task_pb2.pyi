@@ -568,6 +568,24 @@ class GetTaskResponse(_message.Message):
     task: TaskInfo
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task: _Optional[_Union[TaskInfo, _Mapping]] = ...) -> None: ...
 
+class FindTaskRequest(_message.Message):
+    __slots__ = ("queue", "idempotency_key")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    idempotency_key: str
+    def __init__(self, queue: _Optional[str] = ..., idempotency_key: _Optional[str] = ...) -> None: ...
+
+class FindTaskResponse(_message.Message):
+    __slots__ = ("header", "task_id", "type")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    task_id: str
+    type: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
+
 class WaitTasksRequest(_message.Message):
     __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "shared", "follow_replaced", "accept_pointers")
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]

@@ -69,6 +69,11 @@ class TasksStub(object):
                 request_serializer=coord_dot_v1_dot_task__pb2.GetTaskRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_task__pb2.GetTaskResponse.FromString,
                 _registered_method=True)
+        self.Find = channel.unary_unary(
+                '/coord.v1.Tasks/Find',
+                request_serializer=coord_dot_v1_dot_task__pb2.FindTaskRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_task__pb2.FindTaskResponse.FromString,
+                _registered_method=True)
         self.Wait = channel.unary_unary(
                 '/coord.v1.Tasks/Wait',
                 request_serializer=coord_dot_v1_dot_task__pb2.WaitTasksRequest.SerializeToString,
@@ -186,6 +191,13 @@ class TasksServicer(object):
 
     def Get(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Find(self, request, context):
+        """Looks up a task by its idempotency key, for as long as the key is retained.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -317,6 +329,11 @@ def add_TasksServicer_to_server(servicer, server):
                     servicer.Get,
                     request_deserializer=coord_dot_v1_dot_task__pb2.GetTaskRequest.FromString,
                     response_serializer=coord_dot_v1_dot_task__pb2.GetTaskResponse.SerializeToString,
+            ),
+            'Find': grpc.unary_unary_rpc_method_handler(
+                    servicer.Find,
+                    request_deserializer=coord_dot_v1_dot_task__pb2.FindTaskRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_task__pb2.FindTaskResponse.SerializeToString,
             ),
             'Wait': grpc.unary_unary_rpc_method_handler(
                     servicer.Wait,
@@ -573,6 +590,33 @@ class Tasks(object):
             '/coord.v1.Tasks/Get',
             coord_dot_v1_dot_task__pb2.GetTaskRequest.SerializeToString,
             coord_dot_v1_dot_task__pb2.GetTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Find(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Tasks/Find',
+            coord_dot_v1_dot_task__pb2.FindTaskRequest.SerializeToString,
+            coord_dot_v1_dot_task__pb2.FindTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,6 +44,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Tasks/Complete": ("worker", ITEMS),
     "coord.v1.Tasks/Fail": ("worker", ITEMS),
     "coord.v1.Tasks/Release": ("worker", ITEMS),
+    "coord.v1.Tasks/Find": ("reader", {"queue": "q", "idempotency_key": "k"}),
     "coord.v1.Tasks/Get": ("reader", {"task_id": "t1"}),
     "coord.v1.Tasks/Wait": ("reader", {"task_ids": ["t1"]}),
     "coord.v1.Tasks/List": ("reader", {}),

@@ -247,10 +247,12 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
     return [
         ("Sessions/Open", {"ttl_ms": 9_000, "nonce": b"x", "kind": "worker", "queues": ["q"]}),
         ("Sessions/List", {}),
+        ("Sessions/List", {"session_id": k.session}),
         ("Tasks/Submit", {"tasks": [{"queue": "mine"}, {"queue": "q"}]}),
         ("Tasks/Submit", {"tasks": [limited]}),
         ("Tasks/Claim", {"queues": ["mine", "q"], "max_tasks": 1, "lease_ttl_ms": 5_000}),
         ("Tasks/Get", task),
+        ("Tasks/Find", {"queue": "q", "idempotency_key": "k"}),
         ("Tasks/Wait", {"task_ids": [k.dead]}),
         ("Tasks/List", {"queue": "q"}),
         ("Tasks/List", {}),

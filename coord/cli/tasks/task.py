@@ -118,6 +118,28 @@ async def get(
     show_age(allowed)
 
 
+@remote(app, "find")
+async def find(
+    cli: Remote,
+    key: Annotated[str, typer.Argument(metavar="KEY", help="The task's idempotency key.")],
+    queue: Annotated[
+        str, typer.Option("--queue", "-q", metavar="QUEUE", help="The task's queue.")
+    ] = "default",
+) -> None:
+    """Print the ID of the task that has an idempotency key. Exit with 1 if there is none."""
+    async with cli.client() as client:
+        task_id = await client.tasks.find(queue, key)
+    if task_id is None:
+        raise CommandError(
+            f"no task in queue {queue!r} has the key {key!r}: check --queue, or look for an "
+            "expired key's run with `coord history list`"
+        )
+    if cli.out.is_json:
+        cli.out.json({"task_id": task_id})
+    else:
+        cli.out.line(task_id)
+
+
 async def _awaited_locks(client: Client, task: Task) -> list[str]:
     """Return the names of the locks that a task waits for. This needs a leader."""
     if any(one.startswith(LOCK_SIGNAL) for one in task.waits_for):

@@ -373,6 +373,13 @@ class Tasks:
             )
         )
 
+    def find(
+        self, queue: str, idempotency_key: str, *, timeout_ms: Duration | None = None
+    ) -> str | None:
+        """Return the ID of the task that was submitted with this key, or None if the key is unknown
+        or has expired. The task itself may have been purged; `result` then reads the history."""
+        return self._loop.run(self._inner.find(queue, idempotency_key, timeout_ms=timeout_ms))
+
     def list(
         self,
         queue: str = "",

@@ -20,6 +20,7 @@ COMPLETE = ClientMethod(
 FAIL = ClientMethod(_SERVICE + "Fail", pb.FailRequest, pb.FailResponse)
 RELEASE = ClientMethod(_SERVICE + "Release", pb.ReleaseRequest, pb.ReleaseResponse)
 EMIT = ClientMethod("/coord.v1.Output/Emit", output_pb2.EmitRequest, output_pb2.EmitResponse)
+FIND_TASK = ClientMethod("/coord.v1.Tasks/Find", pb.FindTaskRequest, pb.FindTaskResponse)
 GET_TASK = ClientMethod("/coord.v1.Tasks/Get", pb.GetTaskRequest, pb.GetTaskResponse)
 CANCEL_TASK = ClientMethod(_SERVICE + "Cancel", pb.CancelTaskRequest, pb.CancelTaskResponse)
 SIGNAL = ClientMethod(

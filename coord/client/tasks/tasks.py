@@ -39,7 +39,7 @@ from coord.client.tasks.convert import (
 )
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
-from coord.client.tasks.methods import CANCEL_TASK, GET_TASK, SIGNAL
+from coord.client.tasks.methods import CANCEL_TASK, FIND_TASK, GET_TASK, SIGNAL
 from coord.client.tasks.queues import TaskPriorities
 from coord.client.tasks.recovery.retrying import RETRY_TASK, StepRetry
 from coord.client.tasks.replaced import LatestTasks
@@ -274,6 +274,14 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         if has_pointers(task):
             return await whole_task(self._core, task, timeout_ms, omit=omit_large)
         return task
+
+    async def find(
+        self, queue: str, idempotency_key: str, *, timeout_ms: Duration | None = None
+    ) -> str | None:
+        """Return the ID of the task that was submitted with this key, or None if the key is unknown
+        or has expired. The task itself may have been purged; `result` then reads the history."""
+        request = pb.FindTaskRequest(queue=queue, idempotency_key=idempotency_key)
+        return (await self._core.read(FIND_TASK, request, timeout_ms)).task_id or None
 
     async def list(
         self,

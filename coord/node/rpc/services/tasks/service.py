@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from coord.common.step_delay import allowed_delay_ms
 from coord.core.base.access import Spans, Thing
+from coord.core.base.bounds import validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.replies import OUTDATED
@@ -23,7 +24,7 @@ from coord.core.tasks.commands.claim import claim_size
 from coord.core.tasks.commands.reports import CompleteTasks, HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.queries import queue_step, task_step
-from coord.core.tasks.records import serial_of
+from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.tasks.states import TaskState
 from coord.node.codec.tasks.commands import TaskKind
 from coord.node.codec.workflows.inputs import input_shown
@@ -76,6 +77,7 @@ class TaskService:
         yield Method(f"{_PATH}Heartbeat", self.heartbeat, needs=None, writes=True)
         yield Method(f"{_PATH}Complete", self.complete, needs=None, writes=True)
         yield self._read("Get", self.get, _task_in(pb.GetTaskRequest), MAX_TASK_BYTES)
+        yield self._read("Find", self.find, named(pb.FindTaskRequest, "queue"))
         yield Method(f"{_PATH}Wait", self._waits.wait, needs=_WAITS_FOR, relay=self._waits.relay)
         of_queue = named(pb.ListTasksRequest, "queue")
         yield self._read("List", self.list_tasks, of_queue, MAX_PAGE_BYTES + MAX_TASK_BYTES)
@@ -178,6 +180,18 @@ class TaskService:
             return backend.show(pb.GetTaskResponse(task=shown))
 
         return await reader.build(show)
+
+    async def find(self, call: Call) -> bytes:
+        """Return the ID of the task that has an idempotency key."""
+        request = call.parse(pb.FindTaskRequest)
+        for field in ("queue", "idempotency_key"):
+            checked(validate_name(field, getattr(request, field)))
+        state, response = await self._backend.read(call), pb.FindTaskResponse()
+        queue = state.queues.get((call.namespace, request.queue))
+        if queue is not None and (serial := queue.known_keys.get(request.idempotency_key)):
+            task = state.tasks.get(serial)
+            response.task_id, response.type = task_id_of(serial), task.type if task else ""
+        return self._backend.show(response)
 
     def _size_shown(self, call: Call, request: pb.GetTaskRequest) -> int:
         """Return roughly how many bytes of values the response to a `get` has."""
