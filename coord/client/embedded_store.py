@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
+import socket
 import sys
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from threading import Lock, Timer
 from typing import Final, NoReturn
 
+from coord.client.transport import endpoints as addresses
 from coord.client.transport.endpoints import VARIABLE
 from coord.client.transport.stand_in import stand_in
 from coord.common.escapes import escape_text
@@ -18,7 +21,7 @@ from coord.embedded import directory as directories
 from coord.embedded.directory import Directory, chosen_directory, directory_of, holds_store
 from coord.embedded.directory import StoreError as StoreError  # noqa: PLC0414
 from coord.embedded.link import Link
-from coord.embedded.repository import current_worktree
+from coord.embedded.repository import Worktree, current_worktree
 from coord.security.credentials import Origin, origin_of
 
 LINGER_S: Final = 5.0  # so that consecutive runs in one process share a node
@@ -102,6 +105,10 @@ def store_for_command(
             )
     else:
         worktree, has_own = current_worktree(), holds_store(Path(directories.DEFAULT))
+        if shared and worktree and _uses_local_cluster(worktree, may_choose=create):
+            remedy = f"to use an embedded store instead, create the directory {worktree.store}"
+            sys.stderr.write(escape_text(f"{program}: using the local cluster; {remedy}\n"))
+            return ""
         common = worktree.store if worktree and (create or worktree.store.is_dir()) else None
         if common is not None and (shared or not has_own):
             directory = common
@@ -118,6 +125,17 @@ def store_for_command(
     endpoint = use_store(directory).__enter__().endpoint
     sys.stderr.write(escape_text(f"{program}: using the embedded store in {directory}{remark}\n"))
     return endpoint
+
+
+def _uses_local_cluster(worktree: Worktree, *, may_choose: bool) -> bool:
+    """A new store would divert the repository's commands from a cluster at the default address.
+    The choice is recorded, so that assistants are not split between the two after an outage."""
+    choice = worktree.common / "coord-uses-local-cluster"
+    if may_choose and not (worktree.store.is_dir() or choice.exists()):
+        host, _, port = addresses.DEFAULT_ENDPOINTS.rpartition(":")
+        with suppress(OSError), socket.create_connection((host, int(port)), timeout=2):
+            choice.touch()
+    return choice.exists() and not worktree.store.is_dir()
 
 
 class _Links:

@@ -38,7 +38,7 @@ class Sessions:
         request = pb.ListSessionsRequest(kind=kind, after_session_id=after)
         pager = Pager(self._core, timeout_ms, limit or None, stale)
         return await pager.collect(
-            LIST_SESSIONS, request, "sessions", _info, after_session_id="session_id"
+            LIST_SESSIONS, request, "sessions", session_from, after_session_id="session_id"
         )
 
     async def keep_alive(self, session_id: int, *, timeout_ms: Duration | None = None) -> int:
@@ -55,7 +55,7 @@ class Sessions:
         )
 
 
-def _info(session: pb.SessionInfo) -> SessionInfo:
+def session_from(session: pb.SessionInfo) -> SessionInfo:
     return SessionInfo(
         session_id=session.session_id,
         kind=session.kind,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from pathlib import Path
@@ -115,6 +116,11 @@ class Directory:
     def unusable(self, error: OSError) -> StoreError:
         """Return the error for a failed file operation."""
         why = (error.strerror or str(error)).lower()
+        # Another directory would be another store, without the locks that the caller must see.
+        if error.errno in (errno.EPERM, errno.EACCES, errno.EROFS) and ".git" in self.path.parts:
+            return self.error(
+                f"{why}; in a sandbox, allow writes and Unix sockets in that directory"
+            )
         return self.error(f"{why}; set {VARIABLE} to a writable directory on a local disk")
 
     def close(self) -> None:

@@ -18,6 +18,7 @@ from coord.client import Client
 from coord.client.embedded_store import store_for_command
 from coord.client.holdings import lock_sets
 from coord.client.holdings.handles import DEFAULT_TTL_MS
+from coord.client.holdings.hook import hook_warning
 from coord.client.holdings.listing import holding_of, lacks_locks, path_holders
 from coord.client.holdings.lock_sets import BusyLockError, Wanted
 from coord.client.holdings.paths import lock_names, repository_paths, worktree_label
@@ -52,6 +53,8 @@ def wanted(names: Sequence[str], *, path: bool, shared: bool) -> Wanted:
     if path and shared:
         raise CommandError("a path cannot be --shared", USAGE)
     if path:
+        if warning := hook_warning(current_worktree()):
+            note(f"warning: {warning}")
         return Wanted.paths(_paths(names))
     return Wanted(sorted(set(names)), dict.fromkeys(names, shared))
 

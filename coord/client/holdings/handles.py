@@ -314,6 +314,8 @@ class Handles:
         return root if ("queue" in root.labels) == bool(handle.task_id) else None
 
     async def _links(self, root_id: int) -> Sequence[LockHolder]:
+        if (root := await find_session(self._client, root_id)) is None or not root.locks_held:
+            return ()  # a role that only works on a queue may not read groups
         group = await self._client.groups.get(_group_of(root_id))
         return group.holders if group else ()
 

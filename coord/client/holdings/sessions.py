@@ -11,6 +11,7 @@ from typing import Any, Final
 from coord.client.client import Client
 from coord.client.holdings.paths import fitted
 from coord.client.session import OPEN_SESSION
+from coord.client.sessions import LIST_SESSIONS, session_from
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import PermissionDeniedError, SessionExpiredError
 from coord.client.types import SessionInfo
@@ -106,8 +107,12 @@ class HoldingSessions:
 
 async def find_session(client: Client, session_id: int) -> SessionInfo | None:
     """Return a session if it is open."""
-    found = await client.sessions.list(limit=1, after=session_id - 1) if session_id else []
-    return found[0] if found and found[0].session_id == session_id else None
+    if not session_id:
+        return None
+    request = session_pb2.ListSessionsRequest(session_id=session_id)
+    request.limit, request.after_session_id = 1, session_id - 1  # for older nodes
+    found = (await client._core.read(LIST_SESSIONS, request, None)).sessions
+    return session_from(found[0]) if found and found[0].session_id == session_id else None
 
 
 def checked_holder(holder: str) -> str:

@@ -1,11 +1,13 @@
 """The tools. Their docstrings are the descriptions that a model reads."""
 
 import base64
+import codecs
 import functools
 import inspect
 import json
 import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from importlib import metadata
 from typing import Annotated, Any, Final, Literal
 
@@ -32,6 +34,7 @@ from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.journal_types import is_aside
 from coord.client.tasks.task_types import options_shown, type_warnings
+from coord.common.textfiles import encoding_of
 
 Json = dict[str, Any]
 Kind = Literal["task", "workflow"]
@@ -53,6 +56,7 @@ KindOfId = Annotated[
 ]
 
 MAX_VALUE_BYTES: Final = 16_000  # of one value in an answer, which goes into a model's context
+_CONTROLS: Final = re.compile(r"[\x00-\x08\x0e-\x1f]")
 _LISTED: Final = 100
 _SUMMARY_CHARS: Final = 200
 _UNFINISHED: Final = (TaskState.SCHEDULED, TaskState.READY, TaskState.CLAIMED, TaskState.SUSPENDED)
@@ -71,13 +75,18 @@ class ToolServer(MCPServer):
         super().__init__("coord", instructions=instructions, version=version, log_level=None)
         self.parameters: dict[str, list[str]] = {}
 
-    def add_exact_tool(self, tool: Callable[..., Awaitable[Json]], *, read_only: bool) -> None:
-        """Add a method as a tool, with its docstring as the description."""
+    def add_exact_tool(
+        self, tool: Callable[..., Awaitable[Json]], *, read_only: bool, runs_code: bool = False
+    ) -> None:
+        """Add a method as a tool, with its docstring as the description. `runs_code` marks a tool
+        that starts or resumes handlers, for which clients ask their user's approval."""
         self.parameters[tool.__name__] = list(inspect.signature(tool).parameters)
         self.add_tool(
             _reporting(tool),
             description=inspect.getdoc(tool),
-            annotations=ToolAnnotations(read_only_hint=read_only),
+            annotations=ToolAnnotations(
+                read_only_hint=read_only, destructive_hint=runs_code, open_world_hint=runs_code
+            ),
         )
 
     async def call_tool(self, name: str, arguments: Json, *args: Any, **options: Any) -> Any:
@@ -109,7 +118,7 @@ def add_cluster_tools(server: ToolServer, client: Client, *, allow_writes: bool)
     reads: list[Any] = [tools.overview, tools.task_types, tools.search, tools.wait, tools.explain]
     writes: list[Any] = [tools.submit, tools.start_workflow, tools.signal] if allow_writes else []
     for tool in reads + writes:
-        server.add_exact_tool(tool, read_only=tool in reads)
+        server.add_exact_tool(tool, read_only=tool in reads, runs_code=tool in writes)
 
 
 def _reporting(tool: Callable[..., Awaitable[Json]]) -> Callable[..., Awaitable[Json]]:
@@ -442,16 +451,32 @@ def shown_value(name: str, data: bytes) -> Json:
     """Return stored bytes under a key that says what form they have."""
     if not data:
         return {}
+    encoding = _prose_encoding(data[:MAX_VALUE_BYTES])
+    guess = {} if encoding == "utf-8" else {f"{name}_guessed_encoding": encoding}
     if len(data) > MAX_VALUE_BYTES:
-        start = data[:MAX_VALUE_BYTES].decode(errors="replace")
-        return {f"{name}_start": start, f"{name}_bytes": len(data)}
+        start = data[:MAX_VALUE_BYTES].decode(encoding, "replace").removeprefix("\ufeff")
+        return {f"{name}_start": start, f"{name}_bytes": len(data)} | guess
     try:
-        text = data.decode()
+        text = data.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError:
         return {f"{name}_base64": base64.b64encode(data).decode()}
     try:
         value = json.loads(text)
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()  # what MCP can carry
     except (ValueError, RecursionError):
-        return {f"{name}_text": text}
-    return {name: value}
+        return {f"{name}_text": text} | guess
+    return {name: value} | guess
+
+
+def _prose_encoding(start: bytes) -> str:
+    """Return the encoding in which the start of a value reads as text, by default UTF-8."""
+    for encoding in (encoding_of(start), "windows-1252"):
+        with suppress(UnicodeDecodeError):
+            text = codecs.getincrementaldecoder(encoding)().decode(
+                start, len(start) < MAX_VALUE_BYTES
+            )
+            is_latin = 2 * len(re.findall("[A-Za-z ]", text)) > len(text) > 1
+            is_prose = (is_latin or text.startswith("\ufeff")) and not _CONTROLS.search(text)
+            if is_prose or encoding == "utf-8":
+                return encoding
+    return "utf-8"

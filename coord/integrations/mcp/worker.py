@@ -1,5 +1,6 @@
 """The tools of `coord mcp --worker`. Their docstrings are the descriptions that a model reads."""
 
+import asyncio
 import contextlib
 import functools
 from collections.abc import Awaitable, Callable
@@ -16,6 +17,7 @@ from coord.client.holdings.handles import (
     LostError,
     Outcome,
 )
+from coord.client.holdings.hook import hook_warning
 from coord.client.holdings.listing import list_holdings, rounded
 from coord.client.holdings.lock_sets import BusyLockError
 from coord.client.holdings.paths import repository_paths
@@ -269,6 +271,10 @@ class _Tools:
                 return await self._reply(holder, _refusal(holder, error))
             self._keeper.keep(held, holder)
         reply: Json = {"locked": True, "handle": str(held)}
+        if (tree := self._keeper.worktree) and (
+            text := await asyncio.to_thread(hook_warning, tree)
+        ):
+            reply["warning_for_your_user"] = text
         if repeated and given is None:
             reply["note"] = (
                 f"{holder!r} already held these paths. If you did not lock them, another assistant"

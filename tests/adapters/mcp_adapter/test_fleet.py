@@ -251,6 +251,7 @@ async def test_the_guide_from_an_empty_repository(tmp_path: Path) -> None:
 @pytest.mark.integration
 async def test_the_guide_for_shells_and_cursor(tmp_path: Path) -> None:
     environment, main = git_environment(tmp_path / "bin"), new_repository(tmp_path / "a b")
+    (main / ".git/coord-store").mkdir()  # or the server would look for a local cluster
     config = json.loads(PAGE.block("workspaceFolder"))["mcpServers"]["coord"]
     arguments = [one.replace("${workspaceFolder}", str(main)) for one in config["args"]]
     command = mcp.StdioServerParameters(

@@ -244,3 +244,32 @@ async def test_another_users_handle_is_refused_and_keeps_its_paths(role: str) ->
             assert "another user" in await call_tool(other, "holders", holder="ann", handle=handle)
             assert "another user" in await call_tool(other, "unlock", handle=handle)
         assert await path_holders(cluster.client, ["a.py"])
+
+
+async def test_only_tools_that_run_handlers_ask_for_approval(cluster: LocalCluster) -> None:
+    server = worker_server(Keeper(cluster.client, 1_000, None, attached=False), allow_writes=True)
+    hints = {one.name: one.annotations for one in await server.list_tools()}
+    asking = {
+        name
+        for name, one in hints.items()
+        if (one.destructive_hint, one.open_world_hint) != (False, False)
+    }
+    assert asking == {"submit", "start_workflow", "signal"}
+
+
+async def test_prose_arrives_as_text_in_any_common_encoding(cluster: LocalCluster) -> None:
+    text = "Rename the café page\r\n"
+    async with session(cluster) as call:
+
+        async def shown(payload: bytes) -> Any:
+            return await call("claim", holder=await submit(cluster, payload))
+
+        for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "latin-1"):
+            reply = await shown(text.encode(encoding))
+            assert reply["payload"] == text
+            assert ("payload_guessed_encoding" in reply) == ("utf-8" not in encoding)
+            assert (await shown((text * 999).encode(encoding)))["payload_start"].startswith(text)
+        assert (await shown("修复测试".encode("utf-16")))["payload"] == "修复测试"
+        assert (await shown("a café".encode("latin-1")))["payload"] == "a café"
+        for data in (b"\x89PNG\r\n\x1a\n", b"\xff\0\0\0", "Исправь тест".encode("cp1251")):
+            assert "payload_base64" in await shown(data)

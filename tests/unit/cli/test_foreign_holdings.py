@@ -94,3 +94,19 @@ async def test_the_manager_of_a_queue_learns_that_paths_stay_locked(admin: Clien
         await coord(admin, "lead", f"task release {handle}")
     assert (await admin.tasks.get(handle.task_id)).state is TaskState.READY
     assert await path_holders(admin, ["a.py"])
+
+
+async def test_a_role_for_one_queue_works_from_a_shell_and_sees_no_other_session(
+    admin: Client,
+) -> None:
+    await admin.auth.put_role("payer", ["read,work queue:payments"])
+    await admin.auth.put_user("cron", ["payer"])
+    await admin.tasks.submit("payments")
+    for end, state in ("release", "ready"), ("complete", "completed"):
+        handle = (await coord(admin, "cron", "task claim -q payments --holder cron"))["handle"]
+        await coord(admin, "cron", f"task renew {handle}")
+        for _ in range(2):
+            assert (await coord(admin, "cron", f"task {end} {handle}"))["state"] == state
+    for command in ("session list", f"task renew {await anns_claim(admin)}"):
+        with pytest.raises(PermissionDeniedError, match="may not read"):
+            await coord(admin, "cron", command)

@@ -47,7 +47,7 @@ async def test_a_task_is_claimed_and_completed_once(cluster: LocalCluster, coord
     assert (await coord(complete))["repeated"]
     for other in ("complete --result else", "fail", "release", "renew"):
         assert (await coord(f"task {other} {claim['handle']}"))[0] == LOST
-    assert (await cluster.client.tasks.get(first)).result == b"done"
+    assert (await cluster.client.tasks.get(first)).result == b'"done"'
     assert (await coord("task claim --holder ann"))["task_id"] == second
 
 

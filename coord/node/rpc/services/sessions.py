@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coord.core.base.access import Thing
+from coord.core.base.access import ALL_NAMES, Span, Thing
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import session_not_found
 from coord.core.sessions.commands import KeepAlive
 from coord.core.sessions.queries import SessionInfo, session_info, session_step
+from coord.core.state import State
 from coord.node.codec.sessions import SessionKind
 from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import reads
@@ -25,11 +26,19 @@ class SessionService:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        self._list_needs = reads(Thing.SESSION, self._listed)
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
         yield Method(f"{_PATH}KeepAlive", self.keep_alive, needs=None, writes=True)
-        yield read_method(f"{_PATH}List", self.list_sessions, reads(Thing.SESSION), MAX_PAGE_BYTES)
+        yield read_method(f"{_PATH}List", self.list_sessions, self._list_needs, MAX_PAGE_BYTES)
+
+    def _listed(self, state: State, namespace: str, call: Call) -> Iterable[Span]:
+        """Any caller may look up a session of its own, or learn that it has ended."""
+        session = state.sessions.get(wanted := call.parse(pb.ListSessionsRequest).session_id)
+        is_absent = session is None or session.namespace != namespace
+        is_own = session is not None and session.belongs_to(self._backend.rules.caller(call))
+        return () if wanted and (is_absent or is_own) else (ALL_NAMES,)
 
     async def keep_alive(self, call: Call) -> bytes:
         """Extend a session. The request is held back briefly, so that many requests share one log
@@ -64,6 +73,10 @@ class SessionService:
             session = backend.state.sessions[session_id]
             return _session_info(session_info(backend.state, session, backend.clock.now_ms()))
 
+        if wanted := request.session_id:
+            backend.rules.check(call, self._list_needs, call)  # it may have opened meanwhile
+            found = session_step(state, request.kind, 1, wanted - 1, namespace).found
+            return backend.show(pb.ListSessionsResponse(sessions=map(show, {wanted} & {*found})))
         page = await page_of(
             lambda count, behind: session_step(
                 backend.state, request.kind, count, behind, namespace
