@@ -10,7 +10,6 @@ from agentnode.base.mistakes import rate_limit_hint
 from agentnode.base.outage import outage_delay_ms
 from agentnode.base.prerequisites import NOTHING, Prerequisites
 from agentnode.base.quota import is_cluster_full
-from agentnode.base.tracebacks import format_frames
 from agentnode.errors import (
     MAX_RETRY_MS,
     Overloaded,
@@ -20,6 +19,7 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
+from agentnode.interpreter.tracebacks import format_frames
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import Commit
 

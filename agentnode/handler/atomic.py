@@ -19,7 +19,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.interpreter.functions import code_object
 from agentnode.replay.calls.asides import key_read_items
 from agentnode.replay.calls.retry_policy import current_policy
-from agentnode.replay.default.arguments import captured_mark, captured_values, plain_text
+from agentnode.replay.default.arguments import captured_mark, plain_text
 from agentnode.replay.default.likeness import Likeness, all_match, likenesses
 from agentnode.replay.default.mutations import SEPARATOR, Containers
 from agentnode.replay.default.run import DefaultRun
@@ -30,6 +30,7 @@ from agentnode.replay.journal.argument_hashes import has_fields
 from agentnode.replay.journal.call import Call as Call  # noqa: PLC0414
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.functions import (
+    captured_values,
     given_values,
     inner_function,
     is_of_application,

@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import sys
 from collections.abc import Hashable
-from types import FrameType
 from typing import Any
+
+from agentnode.interpreter.stack import top_levels
 
 
 def current_cell() -> object | None:
     """Return an object that identifies the running cell or REPL statement, or None during an
     import. A script is a single cell."""
-    frame = _top_level_frame()
-    if frame is None or frame.f_globals.get("__name__") != "__main__":
+    code, variables = next(top_levels(), (None, dict[str, Any]()))
+    if variables.get("__name__") != "__main__":
         return None
     shell = ipython_shell()
     # IPython compiles each statement of a cell separately.
-    return frame.f_code if shell is None else _runs_of(shell).current
-
-
-def _top_level_frame() -> FrameType | None:
-    frame = inspect.currentframe()
-    while frame is not None and not frame.f_code.co_name.startswith(("<module>", "<cell")):
-        frame = frame.f_back
-    return frame
+    return code if shell is None else _runs_of(shell).current
 
 
 def ipython_shell() -> Any:
@@ -50,8 +43,7 @@ class Declarations:
 
     def __init__(self) -> None:
         self._made: dict[tuple[str, Hashable], tuple[object | None, str]] = {}
-        frame = _top_level_frame()
-        self._spec = None if frame is None else frame.f_globals.get("__spec__")
+        self._spec = next((variables.get("__spec__") for _, variables in top_levels()), None)
 
     def is_reload_of(self, earlier: Declarations) -> bool:
         """Return whether the module that created `earlier` has created these in another import."""

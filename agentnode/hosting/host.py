@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import socket
-import sys
 import threading
-import traceback
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
@@ -27,6 +25,7 @@ from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runs import Run, run_of
 from agentnode.hosting.sharing import SharedBlocks
+from agentnode.interpreter.stack import top_levels
 from agentnode.sdk.connections import Connections, start_test_worker
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
@@ -193,10 +192,7 @@ async def _finish(run: Run, server: _Serving) -> Any:
 
 
 def _refuse_during_import(method: str) -> None:
-    is_spawning = any(
-        (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("__mp_main__", "<module>")
-        for frame, _ in traceback.walk_stack(sys._getframe())
-    )
+    is_spawning = any(variables.get("__name__") == "__mp_main__" for _, variables in top_levels())
     if is_spawning or is_importing_application():
         raise RuntimeError(
             f"agent.{method}() was called while a worker or command was importing the file: put "

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from agentnode.base.held import CancelReason
 from agentnode.handler.parenthood import held_by_handler
+from agentnode.interpreter.stack import module_of
 
 T = TypeVar("T")
 
@@ -27,7 +28,7 @@ async def interruptible(work: Awaitable[T], original: object) -> T:
             cancel_main(number, frame)
         finally:
             held = held_by_handler()
-            module = str(frame and frame.f_globals.get("__name__"))
+            module = module_of(frame) if frame else ""
             if held is not None and not module.startswith(("agentnode.", "coord.", "asyncio.")):
                 held.cancel(CancelReason.DRAIN)  # so that the attempt does not count
                 raise asyncio.CancelledError

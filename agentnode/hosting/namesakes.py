@@ -21,6 +21,7 @@ from agentnode.errors import WorkerRefusedError
 from agentnode.handler.registry import Registry
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.watching import Ref
+from agentnode.interpreter.functions import globals_of
 from coord.client import Client, CoordError, TaskState, WorkflowState
 from coord.embedded.directory import directory_of
 
@@ -86,7 +87,7 @@ def definition_of(function: Callable[..., Any]) -> str:
     with suppress(OSError, TypeError, ValueError, AttributeError):
         function = inspect.unwrap(function)
         path = os.path.realpath(inspect.getfile(function))
-        if "__file__" in function.__globals__ and "site-packages" not in Path(path).parts:
+        if "__file__" in globals_of(function) and "site-packages" not in Path(path).parts:
             return f"{os.path.relpath(path)}:{function.__name__}"
     return ""
 

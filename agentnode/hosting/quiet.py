@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from agentnode.base.logs import Unbreakable, escape_by_default, postponing
+from agentnode.interpreter.stack import calling_module
 from coord.common.escapes import escape_text
 
 if TYPE_CHECKING:
@@ -50,7 +51,9 @@ def _redirect(logger: object, method: str, event: EventDict) -> EventDict:
 
     from coord.common.escapes.logs import ConsoleLines
 
-    if structlog.is_configured() or _calling_package() not in ("agentnode", "coord"):
+    # The default logger discards its name, so only the stack shows whose event this is.
+    package = calling_module("structlog.").partition(".")[0]
+    if structlog.is_configured() or package not in ("agentnode", "coord"):
         return event
     level = logging.getLevelNamesMapping().get(method.upper(), logging.ERROR)
     log = logging.getLogger("agentnode")
@@ -58,11 +61,3 @@ def _redirect(logger: object, method: str, event: EventDict) -> EventDict:
         event = structlog.processors.format_exc_info(logger, method, event)
         log.log(level, "%s", ConsoleLines(colors=False)(logger, method, event))
     raise structlog.DropEvent
-
-
-def _calling_package() -> str:
-    """The default logger discards its name, so only the stack shows whose event this is."""
-    frame = sys._getframe(2)
-    while frame.f_back and frame.f_globals.get("__name__", "").startswith("structlog."):
-        frame = frame.f_back
-    return str(frame.f_globals.get("__name__", "")).partition(".")[0]

@@ -4,9 +4,11 @@ An argument of type `object` may be any callable. One without Python code gets a
 
 from __future__ import annotations
 
+import dis
+import functools
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from types import (
     CellType,
@@ -80,3 +82,32 @@ def returns_coroutine(function: _F) -> _F:
     code = function.__code__
     function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
     return function
+
+
+@functools.lru_cache(4_096)
+def _assigned_cells(code: CodeType) -> set[str]:
+    return {one.argval for one in dis.get_instructions(code) if one.opname == "STORE_DEREF"}
+
+
+def read_only_captures(function: FunctionType) -> dict[str, Any]:
+    """Return the captured variables that a function does not assign."""
+    assigned = _assigned_cells(function.__code__)
+    return {name: one for name, one in captured_by(function).items() if name not in assigned}
+
+
+def bytecode_of(value: object) -> tuple[str, object] | None:
+    """Return the instructions of a function or a code object, and its names and constants."""
+    if not isinstance(code := getattr(value, "__code__", value), CodeType):
+        return None
+    return code.co_code.hex(), (code.co_names, code.co_consts)
+
+
+def words_in(code: CodeType) -> Iterator[object]:
+    """Yield what a function mentions. Unlike its bytecode, that hardly depends on Python's version,
+    and its own name and decorators are not part of it."""
+    yield sorted({*code.co_names, *code.co_varnames, *code.co_freevars})
+    for one in code.co_consts:
+        if isinstance(one, CodeType):
+            yield from words_in(one)
+        elif isinstance(one, str) and "<locals>" not in one:
+            yield one

@@ -123,3 +123,34 @@ def wrap_default_factory(kind: type, field: str, factory: object, wrapper: type)
             if found is None and isinstance(cell.cell_contents, wrapper):
                 found = cell.cell_contents
     return found
+
+
+def watch_thread_starts(on_start: Callable[[threading.Thread], None]) -> None:
+    """Call a function before any thread starts. A process can have one such function. Not every
+    supported version of Python raises an audit event for a new thread."""
+
+    def reporting(original: Callable[..., None]) -> Callable[..., None]:
+        def start(self: threading.Thread) -> None:
+            on_start(self)
+            original(self)
+
+        return start
+
+    _wrap_once(threading.Thread, "start", reporting)
+
+
+def wrap_methods(target: object, **wrappers: Callable[..., Any]) -> Callable[[], None]:
+    """Wrap methods of one object, and return a function that undoes it. Each wrapper gets the
+    original method as its first argument."""
+    before = dict(vars(target))
+    own = {name: functools.partial(one, getattr(target, name)) for name, one in wrappers.items()}
+    vars(target).update(own)
+
+    def undo() -> None:
+        for name, wrapper in own.items():
+            if vars(target).get(name) is wrapper:
+                delattr(target, name)
+                if name in before:
+                    setattr(target, name, before[name])
+
+    return undo

@@ -7,9 +7,10 @@ import inspect
 import sys
 from collections.abc import Iterator
 from types import (
+    CodeType,
     FrameType,
 )
-from typing import Final
+from typing import Any, Final
 
 _SDK: Final = ("agentnode.", "coord.", "asyncio.", "contextlib.")
 _TRACERS: Final = ("ddtrace.", "opentelemetry.", "sentry_sdk.", "wrapt.")
@@ -88,3 +89,10 @@ def thread_arguments(entry_points: tuple[str, ...]) -> list[object]:
         count = one.f_code.co_argcount + one.f_code.co_kwonlyargcount
         found += map(one.f_locals.get, one.f_code.co_varnames[:count])
     return found
+
+
+def top_levels() -> Iterator[tuple[CodeType, dict[str, Any]]]:
+    """Yield the code and the variables of each running module or notebook cell, innermost first."""
+    for frame in frames_from(sys._getframe(1)):
+        if frame.f_code.co_name.startswith(("<module>", "<cell")):
+            yield frame.f_code, frame.f_globals

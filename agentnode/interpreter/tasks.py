@@ -1,4 +1,4 @@
-"""Questions about asyncio's tasks that its public interface does not answer."""
+"""Questions about asyncio's tasks, queues and streams that its public interface does not answer."""
 
 from __future__ import annotations
 
@@ -64,3 +64,14 @@ def leftover_cancellations(error: BaseException | None) -> int:
                     groups.add(id(group))
         error = error.__context__
     return len(groups)
+
+
+def is_full(reader: asyncio.StreamReader | None) -> bool:
+    """Return whether a stream has stopped reading because its buffer is full."""
+    return getattr(reader, "_paused", False)
+
+
+def chosen_executor(loop: asyncio.AbstractEventLoop) -> object:
+    """Return the default executor of a loop if the application has set one, or else None."""
+    executor = getattr(loop, "_default_executor", None)
+    return None if getattr(executor, "_thread_name_prefix", "") == "asyncio" else executor

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from contextvars import Context
 from types import (
     CodeType,
     FrameType,
@@ -85,3 +87,16 @@ def held_locks(is_application: Callable[[str], bool]) -> Iterator[tuple[str, obj
             is_exhausted = isinstance(found, threading.Semaphore) and not found._value
             if is_exhausted or isinstance(found, _EXCLUSIVE):
                 yield ".".join(path), found
+
+
+def running_instance(thread: int, method: Callable[..., Any]) -> Any:
+    """Return the object on which another thread is running a method, or None."""
+    calls = (one for one in running_frames(thread) if one.f_code is method.__code__)
+    return next((one.f_locals.get("self") for one in calls), None)
+
+
+def running_context(thread: int, loop: asyncio.AbstractEventLoop) -> Context | None:
+    """Return the context of the code that the event loop of another thread is running."""
+    if sys.version_info >= (3, 12) and (task := asyncio.current_task(loop)):
+        return task.get_context()
+    return getattr(running_instance(thread, asyncio.Handle._run), "_context", None)

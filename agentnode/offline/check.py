@@ -18,6 +18,7 @@ from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
 from agentnode.handler.rules import shows_strict_rules
+from agentnode.interpreter.functions import place_of
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from agentnode.ownership.declared import Declared
@@ -320,8 +321,8 @@ def _unreadable(error: Exception) -> Preview:
 
 
 def _unnamed_warning(one: Declared, name: str) -> str:
-    code = getattr(inspect.unwrap(one.code), "__code__", None)
-    place = "" if code is None else f"{code.co_filename}:{code.co_firstlineno}: "
+    file, line = place_of(inspect.unwrap(one.code))
+    place = f"{file}:{line}: " if file else ""
     return (
         f"{place}strict=True would reject this: the {one.kind.word} of {one.function!r} does not"
         f" name its stored data. Pass {one.kind.option}={name!r} to {one.kind.declared_by}"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import inspect
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import PurePath
-from types import CodeType
 from typing import Any, Final
 
+from agentnode.interpreter.functions import code_object, globals_of, words_in
 from coord.client.owned.kinds import Kind
 from coord.client.owned.records import Owner
 
@@ -62,8 +62,8 @@ class Declared:
     @cached_property
     def _marks(self) -> tuple[str, str]:
         function = inspect.unwrap(self.code)
-        code = getattr(function, "__code__", None)
-        return module_of(function), digest(ascii(list(_words(code))) if code else self.function)
+        code = code_object(function)
+        return module_of(function), digest(ascii(list(words_in(code))) if code else self.function)
 
 
 def is_of_application(
@@ -80,7 +80,7 @@ def module_of(function: Callable[..., Any]) -> str:
     function = inspect.unwrap(function)
     module = getattr(function, "__module__", "") or "?"
     if module in ("__main__", "__mp_main__"):
-        module = PurePath(getattr(function, "__globals__", {}).get("__file__") or module).stem
+        module = PurePath(globals_of(function).get("__file__") or module).stem
     return module
 
 
@@ -100,14 +100,3 @@ def _is_foreign(former: Owner, tasks: Collection[str]) -> bool:
     siblings = former.siblings.split()
     is_known = former.function in tasks or not set(map(digest, tasks)).isdisjoint(siblings)
     return bool(siblings) and not is_known
-
-
-def _words(code: CodeType) -> Iterator[object]:
-    """Yield what a function mentions. Unlike its bytecode, that hardly depends on Python's version,
-    and its own name and decorators are not part of it."""
-    yield sorted({*code.co_names, *code.co_varnames, *code.co_freevars})
-    for one in code.co_consts:
-        if isinstance(one, CodeType):
-            yield from _words(one)
-        elif isinstance(one, str) and "<locals>" not in one:
-            yield one

@@ -9,13 +9,13 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator, Mapping
-from types import CodeType
 from typing import Any, Final
 
 import pydantic
 
 from agentnode.base.values import UNUSABLE, annotated
 from agentnode.handler.registry import Registry
+from agentnode.interpreter.functions import bytecode_of
 from coord.client.serializer.annotations import annotation_of, signature_of
 
 # Addresses of objects, and the ids in the references of pydantic, differ between processes.
@@ -53,8 +53,9 @@ def _parts(value: object) -> Iterator[str]:
             yield from _parts(item)
     elif isinstance(value, set | frozenset):
         yield from sorted(map(repr, value))
-    elif isinstance(code := getattr(value, "__code__", value), CodeType):
-        yield code.co_code.hex()
-        yield from _parts((code.co_names, code.co_consts))
+    elif bytecode := bytecode_of(value):
+        instructions, operands = bytecode
+        yield instructions
+        yield from _parts(operands)
     else:
         yield repr(value)

@@ -88,7 +88,7 @@ def _fast_loop() -> GuardedLoop:
 
         def set_default_executor(self, executor: Any) -> None:
             super().set_default_executor(executor)
-            self._default_executor = executor  # as in asyncio, for `agentnode.base.work.loops`
+            self._default_executor = executor  # as in asyncio, for `chosen_executor`
 
         async def subprocess_exec(
             self, *args: Any, env: Mapping[str, str] | None = None, **options: Any

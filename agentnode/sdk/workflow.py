@@ -16,6 +16,7 @@ from agentnode.handler.draft import Draft, current, drawing
 from agentnode.handler.parenthood import held_by_handler, submit_as_child
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Results, packed
+from agentnode.interpreter.functions import code_object, place_of
 from agentnode.sdk.budgets import WorkflowBudget
 from agentnode.sdk.computed import workflow_keys
 from agentnode.sdk.connections import Connections
@@ -329,8 +330,8 @@ class WorkflowFunction(Generic[P, R]):
         draft = Draft(
             self.name, budget=budget, **self._options, **workflow_keys(self._keys, inputs)
         )
-        if (code := getattr(self.function, "__code__", None)) is not None:
-            draft.origin = (code.co_filename, code.co_firstlineno)
+        if code_object(self.function) is not None:
+            draft.origin = place_of(self.function)
         with drawing(draft):
             output = self.function(**inputs)
         if output is not None and not isinstance(output, Node):

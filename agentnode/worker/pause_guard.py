@@ -15,7 +15,7 @@ from collections.abc import Awaitable
 from typing import Final
 
 from agentnode.config import SILENT_LEASES, SILENT_S
-from agentnode.worker.debuggers import UntracedThread, is_at_breakpoint
+from agentnode.interpreter.debuggers import UntracedThread, is_at_breakpoint
 from agentnode.worker.worker import Worker
 from coord.client import Client, CoordError, LockGrant, TaskState
 from coord.client.primitives.methods import REFRESH

@@ -22,6 +22,7 @@ from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
 from agentnode.base.version import running_version
 from agentnode.handler.registry import Handler, Registry
+from agentnode.interpreter.functions import globals_of
 from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
@@ -230,7 +231,7 @@ def _definition(handler: Handler) -> str:
     directory, and whether the file is run or imported."""
     try:
         function = inspect.unwrap(handler.function)
-        scope, source = function.__globals__, inspect.getsource(function)
+        scope, source = globals_of(function), inspect.getsource(function)
         module = scope.get("__package__"), PurePath(scope["__file__"]).stem
         place = f"{'.'.join(filter(None, module))}:{function.__name__}"
     except Exception:  # the file may have been replaced since it was imported

@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from enum import Enum
 from typing import Any, Final, Protocol
 
+from agentnode.interpreter.stack import calling_module
 from agentnode.replay.journal.lease_paths import LOOK_EVENT, MARK
 from coord.client.files.tree import parents_of
 
@@ -73,8 +74,7 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         for given in paths:
             if not isinstance(given, str | bytes | os.PathLike) or MARK not in os.fsdecode(given):
                 continue
-            is_own = str(sys._getframe(1).f_globals.get("__name__")).startswith(_INTERPRETER)
-            if not is_own and (watcher := find()) is not None:
+            if not calling_module().startswith(_INTERPRETER) and (watcher := find()) is not None:
                 watcher.used(os.path.normpath(os.fsdecode(given)), use)
 
 

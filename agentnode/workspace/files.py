@@ -21,6 +21,7 @@ from agentnode.base.outcome import HeldBackError, ReplayAgainError
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.work.activity import current_work
 from agentnode.errors import PermanentError, ReplayError, TaskCancelledError
+from agentnode.interpreter.patches import watch_thread_starts
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Scope, current_step
@@ -94,7 +95,7 @@ class Files:
         self._lock = asyncio.Lock()  # for the directories
         self._changed = asyncio.Event()
         access.install()
-        step_threads.install()
+        watch_thread_starts(step_threads.note_start)
 
     @classmethod
     def of(cls, run: Run) -> Files:

@@ -1,12 +1,10 @@
 """Notices which threads the steps of a run with a workspace have started.
 
-Without its starter's context, such a thread looks like one of the handler. Not every supported
-Python raises an audit event for a new thread, so the first workspace of a process wraps
-`Thread.start`. That has no effect on the thread."""
+Without its starter's context, such a thread looks like one of the handler. Its durable calls would
+then wait forever for the step that is waiting for them."""
 
 from __future__ import annotations
 
-import functools
 import threading
 import weakref
 from typing import Final
@@ -18,18 +16,10 @@ from agentnode.workspace.access import current_watcher
 _started: Final[weakref.WeakSet[threading.Thread]] = weakref.WeakSet()
 
 
-@functools.cache
-def install() -> None:
-    """Begin to notice new threads."""
-    original = threading.Thread.start
-
-    @functools.wraps(original)
-    def start(self: threading.Thread) -> None:
-        if current_watcher.get() is not None and current_step() is not None:
-            _started.add(self)
-        original(self)
-
-    threading.Thread.start = start  # type: ignore[method-assign]
+def note_start(thread: threading.Thread) -> None:
+    """Remember a thread that the caller is starting, if the caller is such a step."""
+    if current_watcher.get() is not None and current_step() is not None:
+        _started.add(thread)
 
 
 def lacks_context() -> bool:

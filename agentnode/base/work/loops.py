@@ -16,6 +16,8 @@ from typing import Any, Final
 from agentnode.base.work.activity import Activity, Work, current_activity
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.base.work.trees import kill_trees
+from agentnode.interpreter.patches import wrap_methods
+from agentnode.interpreter.tasks import chosen_executor, is_full
 
 THREADS_PER_RUN: Final = min(32, (os.cpu_count() or 1) + 4)  # asyncio's default for a whole loop
 _OUTPUTS: Final = ("stdout", "stderr")
@@ -123,7 +125,7 @@ class _Subprocess:
             self._killing = LimitedExecutor(1).submit(kill)
         for name, pipe in zip(_OUTPUTS, self._pipes[1:], strict=True):
             reader: Any = getattr(self._protocol, name, None)
-            if getattr(reader, "_paused", False):
+            if is_full(reader):
                 reader.set_exception(BrokenPipeError("the step that started the command has ended"))
                 setattr(self._protocol, name, None)
                 pipe.resume_reading()
@@ -134,29 +136,25 @@ class _Hooks:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.workers = 0
-        self._loop, self._before = loop, dict(vars(loop))
+        self._loop = loop
         self._idle: list[ThreadPoolExecutor] = []  # each has one thread, which ends with it
-        self._wrappers: dict[str, object] = {
-            "run_in_executor": partial(self._run_in_executor, loop.run_in_executor),
-            "subprocess_exec": partial(_start_subprocess, loop.subprocess_exec),
-            "subprocess_shell": partial(_start_subprocess, loop.subprocess_shell),
-        }
-        vars(loop).update(self._wrappers)
+        self._unwrap = wrap_methods(
+            loop,
+            run_in_executor=self._run_in_executor,
+            subprocess_exec=_start_subprocess,
+            subprocess_shell=_start_subprocess,
+        )
 
     def remove(self) -> None:
         self._idle.clear()
-        for name, wrapper in self._wrappers.items():
-            if vars(self._loop).get(name) is wrapper:
-                delattr(self._loop, name)
-                if name in self._before:
-                    setattr(self._loop, name, self._before[name])
+        self._unwrap()
 
     def _run_in_executor(
         self, original: Callable[..., Any], /, executor: Any, func: Any, *args: Any
     ) -> Any:
         if (activity := current_activity.get()) is None or not self.workers:
             return original(executor, func, *args)
-        if executor is None and (executor := self._chosen_by_application()) is None:
+        if executor is None and (executor := chosen_executor(self._loop)) is None:
             executor = activity.executor or LimitedExecutor(THREADS_PER_RUN, self._start_thread)
             activity.executor = executor
         if (work := activity.caller()) is None:
@@ -174,10 +172,6 @@ class _Hooks:
     def _keep(self, thread: ThreadPoolExecutor) -> None:
         if self.workers:
             self._idle.append(thread)
-
-    def _chosen_by_application(self) -> object:
-        executor = getattr(self._loop, "_default_executor", None)
-        return None if getattr(executor, "_thread_name_prefix", "") == "asyncio" else executor
 
 
 async def _start_subprocess(original: Callable[..., Any], /, *args: Any, **options: Any) -> Any:

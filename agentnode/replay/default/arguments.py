@@ -9,19 +9,16 @@ import functools
 import json
 import re
 import zlib
-from collections.abc import Container, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from itertools import islice
-from types import FunctionType
 from typing import Any, Final
 
-from agentnode.replay.default.hints import code_of
 from agentnode.replay.journal.argument_hashes import given_fields, has_fields
 from agentnode.replay.journal.call import Call, Kind, is_decision
 from agentnode.replay.journal.functions import (
     given_values,
-    inner_function,
     is_of_application,
+    is_scalar,
     parameter_name,
 )
 from agentnode.replay.journal.marks import SCALARS, digest
@@ -42,24 +39,6 @@ def has_own_key(call: Call) -> bool:
     if call.kind is Kind.WAIT:
         return is_decision(call.args)
     return bool(call.target) or is_of_application(call)
-
-
-def captured_values(function: Any, shared: Container[int]) -> dict[str, Any]:
-    """Return what a nested function has captured, by name. The objects with the `shared` IDs
-    outlive the run, so they count as globals."""
-    function = inner_function(function)
-    if type(function) is not FunctionType or "<" not in function.__qualname__:
-        return {}
-    if id(function) in shared:
-        return {}
-    code = function.__code__
-    names = reversed(code.co_varnames[: code.co_argcount])
-    found = dict(zip(names, reversed(function.__defaults__ or ()), strict=False))
-    found.update(function.__kwdefaults__ or {})
-    for at in code_of(code, function.__globals__).read_only_cells:
-        with suppress(ValueError):  # it is not assigned yet
-            found[code.co_freevars[at]] = (function.__closure__ or ())[at].cell_contents
-    return {name: one for name, one in found.items() if _is_scalar(one) or id(one) not in shared}
 
 
 def plain_text(value: Any) -> str:
@@ -119,11 +98,7 @@ def public_attributes(owner: Any) -> dict[str, Any]:
     """Return the public scalar attributes of an object, and the sizes of its containers."""
     members = list(getattr(owner, "__dict__", {}).items())
     sized = ((name, len(one) if type(one) in (list, dict, set) else one) for name, one in members)
-    return {name: one for name, one in sized if _is_scalar(one) and not name.startswith("_")}
-
-
-def _is_scalar(value: object) -> bool:
-    return value is None or isinstance(value, (str, bytes, *SCALARS))
+    return {name: one for name, one in sized if is_scalar(one) and not name.startswith("_")}
 
 
 def _has_flat_keys(value: Any) -> bool:

@@ -11,7 +11,7 @@ from typing import Any, NoReturn, Protocol
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.replay.default import flow
-from agentnode.replay.default.arguments import captured_values, public_attributes
+from agentnode.replay.default.arguments import public_attributes
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.marking import Marker
 from agentnode.replay.default.mutations import (
@@ -25,6 +25,7 @@ from agentnode.replay.execution.order import Order
 from agentnode.replay.journal import exception_data
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import (
+    captured_values,
     given_values,
     inner_function,
     is_of_application,

@@ -16,6 +16,7 @@ from types import CodeType, FrameType
 from typing import Any, Final, NamedTuple, cast
 
 from agentnode.interpreter.coroutines import suspended_frames
+from agentnode.interpreter.stack import running_frames
 from agentnode.replay.default.hints import code_of
 from agentnode.replay.default.program import Program, Reach
 from agentnode.replay.execution.branches import Branch, Branches
@@ -121,11 +122,7 @@ def _own_frames(outermost: FrameType | None) -> list[FrameType]:
 
 def _frames_of_thread(thread: int) -> list[FrameType]:
     """A thread that waits for the event loop has frames of the runtime at its top as well."""
-    found, frame = [], sys._current_frames().get(thread)
-    while frame is not None:
-        found += [] if _is_runtime(frame) else [frame]
-        frame = frame.f_back
-    return found[::-1]
+    return [one for one in running_frames(thread) if not _is_runtime(one)][::-1]
 
 
 def _is_runtime(frame: FrameType) -> bool:

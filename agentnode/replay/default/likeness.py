@@ -10,9 +10,11 @@ from itertools import chain, islice
 from types import FunctionType, MethodType
 from typing import Any, Final
 
-from agentnode.replay.default.arguments import captured_values, sampled_text
+from agentnode.interpreter.functions import code_object
+from agentnode.replay.default.arguments import sampled_text
 from agentnode.replay.default.mutations import IMMUTABLE
 from agentnode.replay.journal.argument_hashes import all_fields, has_fields
+from agentnode.replay.journal.functions import captured_values
 from agentnode.replay.journal.marks import SCALARS, digest
 
 _MAX_VALUES: Final = 1_000  # that are examined in one search
@@ -68,7 +70,7 @@ def _parts_of(value: Any) -> list[object]:
         return [value.__func__, value.__self__]
     if kind is FunctionType:
         is_nested = "<" in value.__qualname__
-        return [value.__code__, captured_values(value, ())] if is_nested else []
+        return [code_object(value), captured_values(value, ())] if is_nested else []
     if kind.__new__ is not object.__new__ or kind is object:
         return []
     return [kind, object.__getstate__(value)]

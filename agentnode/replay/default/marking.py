@@ -11,14 +11,13 @@ from agentnode.replay.default import flow
 from agentnode.replay.default.arguments import (
     argument_marks,
     captured_mark,
-    captured_values,
     has_own_key,
 )
 from agentnode.replay.default.hints import Describer, code_of
 from agentnode.replay.default.program import Program
 from agentnode.replay.execution.branches import Branches, Origin
 from agentnode.replay.journal.call import Call, Kind, name_of, step_word, wait_words
-from agentnode.replay.journal.functions import inner_function, is_of_application
+from agentnode.replay.journal.functions import captured_values, inner_function, is_of_application
 from agentnode.replay.journal.marks import (
     AFTER_SAVE,
     ATOMIC,

@@ -20,6 +20,7 @@ from pathlib import Path
 from types import CodeType, CoroutineType, FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
+from agentnode.interpreter.functions import captured_by
 from agentnode.replay.default import stamps
 from agentnode.replay.default.hints import Code, code_of, frames_of
 from agentnode.replay.journal.marks import digest
@@ -235,11 +236,7 @@ class Reach:
             self.resumable.append(function)
         self._add_function(code, names)
         self._todo += *(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()
-        for cell in function.__closure__ or ():
-            try:
-                self._todo.append(cell.cell_contents)
-            except ValueError:
-                continue  # not assigned yet
+        self._todo += captured_by(function).values()
 
     def _follow_data(self, value: Any) -> None:
         kind = type(value)

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from agentnode.errors import ReplayError
 from agentnode.replay.default.arguments import (
-    captured_values,
     plain_text,
     public_attributes,
     sampled_text,
@@ -22,6 +21,7 @@ from agentnode.replay.default.mutations import IMMUTABLE
 from agentnode.replay.journal.argument_hashes import all_fields, has_fields
 from agentnode.replay.journal.call import Call, Kind, name_of
 from agentnode.replay.journal.functions import (
+    captured_values,
     given_values,
     inner_function,
     key_parameter,

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Container
 from contextlib import suppress
 from functools import partial
-from types import MethodType
+from types import FunctionType, MethodType
 from typing import Any, Final
 
-from agentnode.interpreter.functions import parameters_of
+from agentnode.interpreter.functions import defaults_of, parameters_of, read_only_captures
 from agentnode.replay.journal.call import Call, name_of
+from agentnode.replay.journal.marks import SCALARS
 
 _SDK: Final = ("agentnode.", "coord.integrations.")
 _COMMANDS: Final = "agentnode.handler.commands"  # the application chooses their keys and data
@@ -63,3 +65,19 @@ def key_parameter(call: Call) -> str:
         f"key={call.identity!r} names the step, so the parameter `key` of {name} does not get it."
         f" To pass it on, write ctx.step(functools.partial({name}, key=...), ...)"
     )
+
+
+def captured_values(function: Any, shared: Container[int]) -> dict[str, Any]:
+    """Return what a nested function has captured, by name. The objects with the `shared` IDs
+    outlive the run, so they count as globals."""
+    function = inner_function(function)
+    if type(function) is not FunctionType or "<" not in function.__qualname__:
+        return {}
+    if id(function) in shared:
+        return {}
+    found = defaults_of(function) | read_only_captures(function)
+    return {name: one for name, one in found.items() if is_scalar(one) or id(one) not in shared}
+
+
+def is_scalar(value: object) -> bool:
+    return value is None or isinstance(value, (str, bytes, *SCALARS))

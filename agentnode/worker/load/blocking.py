@@ -6,18 +6,16 @@ stack while the loop does not respond."""
 from __future__ import annotations
 
 import asyncio
-import sys
 import threading
 import time
-from contextvars import Context
-from types import FrameType
 from typing import Final, NamedTuple
 
+from agentnode.interpreter.debuggers import is_at_breakpoint
+from agentnode.interpreter.threads import running_context, running_instance
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.call import Call, Kind
-from agentnode.worker.debuggers import is_at_breakpoint
 
 _SAMPLE_S: Final = 0.05
 # The monitor notices a block up to a probe and a sample late, so this catches one of a second.
@@ -52,18 +50,10 @@ class BlockingDetector:
 
     def _running(self) -> _Running | None:
         """Return the step or effect whose code is running on the loop."""
-        frame: FrameType | None = sys._current_frames().get(self._thread)
-        context: Context | None = None
-        while frame is not None:
-            if frame.f_code is DurableCall._invoke.__code__:
-                durable = frame.f_locals.get("self")
-                return None if durable is None else _Running(durable._call, durable._run)
-            if frame.f_code is asyncio.Handle._run.__code__:
-                context = context or getattr(frame.f_locals.get("self"), "_context", None)
-            frame = frame.f_back
-        # A task that a step has started lacks that frame, but has inherited the step's context.
-        if sys.version_info >= (3, 12) and (task := asyncio.current_task(self._loop)):
-            context = task.get_context()
+        if (durable := running_instance(self._thread, DurableCall._invoke)) is not None:
+            return _Running(durable._call, durable._run)
+        # A task that a step has started is not in that method, but has the step's context.
+        context = running_context(self._thread, self._loop)
         scope = None if context is None else context.copy().run(current_step)
         if scope is None or not scope.running or not isinstance(scope.owner, Run):
             return None

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import sys
 import threading
-from types import FrameType
 from typing import Final
+
+from agentnode.interpreter.stack import frames_from, module_of
 
 # The functions in which a stopped thread waits, by module. pdb, ipdb and pudb build on bdb, and the
 # debuggers of VS Code, PyCharm and JupyterLab on pydevd.
@@ -20,16 +21,8 @@ def is_at_breakpoint() -> bool:
     """Return whether a debugger has stopped any thread. Being attached is not enough."""
     if not any(name in sys.modules for name in _MODULES):
         return False
-    return any(map(_is_stopped, sys._current_frames().values()))
-
-
-def _is_stopped(frame: FrameType | None) -> bool:
-    while frame is not None:
-        modules = _WAITS.get(frame.f_code.co_name)
-        if modules is not None and frame.f_globals.get("__name__") in modules:
-            return True
-        frame = frame.f_back
-    return False
+    frames = (one for top in sys._current_frames().values() for one in frames_from(top))
+    return any(module_of(one) in _WAITS.get(one.f_code.co_name, ()) for one in frames)
 
 
 class UntracedThread(threading.Thread):

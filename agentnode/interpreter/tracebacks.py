@@ -7,6 +7,8 @@ import traceback
 from types import FrameType
 from typing import Final
 
+from agentnode.interpreter.stack import module_of
+
 _MAX_FRAMES: Final = 8
 _OWN_PACKAGES: Final = ("agentnode", "coord")
 # These only pass on an exception that was raised elsewhere.
@@ -37,7 +39,7 @@ def format_frames(error: BaseException) -> str:
 
 
 def _package(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__")).partition(".")[0]
+    return module_of(frame).partition(".")[0]
 
 
 def _is_library(frame: FrameType) -> bool:
