@@ -21,6 +21,7 @@ from types import CodeType, CoroutineType, FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
 from agentnode.interpreter.functions import captured_by
+from agentnode.interpreter.source import parse
 from agentnode.replay.default import stamps
 from agentnode.replay.default.hints import Code, code_of, frames_of
 from agentnode.replay.journal.marks import digest
@@ -298,7 +299,7 @@ def _used_definitions(
 
 @functools.lru_cache(4)
 def _parsed(text: str) -> ast.Module:
-    return ast.parse(text.encode("latin-1") if max(text, default="") <= "\xff" else text)
+    return parse(text.encode("latin-1") if max(text, default="") <= "\xff" else text)
 
 
 def _definitions(body: Iterable[ast.AST], handler_line: int) -> Iterator[tuple[str, ast.stmt]]:
