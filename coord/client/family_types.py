@@ -10,12 +10,13 @@ class Parent:
     """The claimed task on whose behalf children are submitted. The children are retained until the
     parent completes or is purged. If they are `called`, the parent receives the signal `$task:ID`
     or `$workflow:ID` when one finishes, and cancelling the parent cancels them. `hedged` children
-    cannot begin side effects."""
+    cannot begin side effects. A `cleanup` starts only after the parent has ended."""
 
     task_id: str
     fencing_token: int
     called: bool = False
     hedged: bool = False
+    cleanup: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,7 @@ class Child:
     is_workflow: bool
     state: str
     finished: bool
+    cleanup: bool = False
 
 
 @dataclass(frozen=True, slots=True)

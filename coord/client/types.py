@@ -309,6 +309,8 @@ class Task:
     """The kept release that the task has last run with, or that of its parent, if any."""
     stop_error: str = ""
     """Set if a worker has given up waiting for interrupted work, which may have outlived a lock."""
+    paused_by: str = ""
+    """The task itself if it is paused, or else its nearest paused ancestor, if any."""
 
     @property
     def finished(self) -> bool:

@@ -320,18 +320,20 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., items: _Optional[_Iterable[_Union[HeartbeatItem, _Mapping]]] = ...) -> None: ...
 
 class ItemResult(_message.Message):
-    __slots__ = ("error", "state", "revision", "grace_ms", "ending_reason")
+    __slots__ = ("error", "state", "revision", "grace_ms", "ending_reason", "paused")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
     ENDING_REASON_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     error: _common_pb2.ItemError
     state: TaskState
     revision: int
     grace_ms: int
     ending_reason: str
-    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., revision: _Optional[int] = ..., grace_ms: _Optional[int] = ..., ending_reason: _Optional[str] = ...) -> None: ...
+    paused: bool
+    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., revision: _Optional[int] = ..., grace_ms: _Optional[int] = ..., ending_reason: _Optional[str] = ..., paused: bool = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("header", "results")
@@ -473,7 +475,7 @@ class ReleaseResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms", "trace_id", "cached_from", "not_cached", "merged_into", "parked", "release", "stop_error", "claim", "no_claim", "withheld")
+    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms", "trace_id", "cached_from", "not_cached", "merged_into", "parked", "release", "stop_error", "paused_by", "claim", "no_claim", "withheld")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -507,6 +509,7 @@ class TaskInfo(_message.Message):
     PARKED_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     STOP_ERROR_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_BY_FIELD_NUMBER: _ClassVar[int]
     CLAIM_FIELD_NUMBER: _ClassVar[int]
     NO_CLAIM_FIELD_NUMBER: _ClassVar[int]
     WITHHELD_FIELD_NUMBER: _ClassVar[int]
@@ -543,10 +546,11 @@ class TaskInfo(_message.Message):
     parked: str
     release: str
     stop_error: str
+    paused_by: str
     claim: ClaimedTask
     no_claim: str
     withheld: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., paused_by: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("task_id", "omit_payload", "accept_pointers", "with_claim")
@@ -690,6 +694,24 @@ class CancelTaskRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., reason: _Optional[str] = ..., follow_replaced: bool = ...) -> None: ...
 
 class CancelTaskResponse(_message.Message):
+    __slots__ = ("header", "state")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    state: TaskState
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ...) -> None: ...
+
+class PauseTaskRequest(_message.Message):
+    __slots__ = ("header", "task_id", "resume")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    resume: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., resume: bool = ...) -> None: ...
+
+class PauseTaskResponse(_message.Message):
     __slots__ = ("header", "state")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]

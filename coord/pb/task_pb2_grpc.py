@@ -89,6 +89,11 @@ class TasksStub(object):
                 request_serializer=coord_dot_v1_dot_task__pb2.CancelTaskRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_task__pb2.CancelTaskResponse.FromString,
                 _registered_method=True)
+        self.Pause = channel.unary_unary(
+                '/coord.v1.Tasks/Pause',
+                request_serializer=coord_dot_v1_dot_task__pb2.PauseTaskRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_task__pb2.PauseTaskResponse.FromString,
+                _registered_method=True)
         self.SetPriority = channel.unary_unary(
                 '/coord.v1.Tasks/SetPriority',
                 request_serializer=coord_dot_v1_dot_task__pb2.SetTaskPriorityRequest.SerializeToString,
@@ -221,6 +226,13 @@ class TasksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Pause(self, request, context):
+        """Pauses or resumes a task and its descendants. Requires feature level 12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SetPriority(self, request, context):
         """Changes the priority of an unfinished task, or of its whole gang.
         """
@@ -349,6 +361,11 @@ def add_TasksServicer_to_server(servicer, server):
                     servicer.Cancel,
                     request_deserializer=coord_dot_v1_dot_task__pb2.CancelTaskRequest.FromString,
                     response_serializer=coord_dot_v1_dot_task__pb2.CancelTaskResponse.SerializeToString,
+            ),
+            'Pause': grpc.unary_unary_rpc_method_handler(
+                    servicer.Pause,
+                    request_deserializer=coord_dot_v1_dot_task__pb2.PauseTaskRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_task__pb2.PauseTaskResponse.SerializeToString,
             ),
             'SetPriority': grpc.unary_unary_rpc_method_handler(
                     servicer.SetPriority,
@@ -698,6 +715,33 @@ class Tasks(object):
             '/coord.v1.Tasks/Cancel',
             coord_dot_v1_dot_task__pb2.CancelTaskRequest.SerializeToString,
             coord_dot_v1_dot_task__pb2.CancelTaskResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Pause(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Tasks/Pause',
+            coord_dot_v1_dot_task__pb2.PauseTaskRequest.SerializeToString,
+            coord_dot_v1_dot_task__pb2.PauseTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -28,28 +28,32 @@ PAYLOAD_FORM_NAMED: PayloadForm
 PAYLOAD_FORM_NONE: PayloadForm
 
 class Parent(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "called", "hedged")
+    __slots__ = ("task_id", "fencing_token", "called", "hedged", "cleanup")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CALLED_FIELD_NUMBER: _ClassVar[int]
     HEDGED_FIELD_NUMBER: _ClassVar[int]
+    CLEANUP_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     called: bool
     hedged: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ...) -> None: ...
+    cleanup: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ..., cleanup: bool = ...) -> None: ...
 
 class Child(_message.Message):
-    __slots__ = ("id", "is_workflow", "state", "finished")
+    __slots__ = ("id", "is_workflow", "state", "finished", "cleanup")
     ID_FIELD_NUMBER: _ClassVar[int]
     IS_WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     FINISHED_FIELD_NUMBER: _ClassVar[int]
+    CLEANUP_FIELD_NUMBER: _ClassVar[int]
     id: str
     is_workflow: bool
     state: str
     finished: bool
-    def __init__(self, id: _Optional[str] = ..., is_workflow: bool = ..., state: _Optional[str] = ..., finished: bool = ...) -> None: ...
+    cleanup: bool
+    def __init__(self, id: _Optional[str] = ..., is_workflow: bool = ..., state: _Optional[str] = ..., finished: bool = ..., cleanup: bool = ...) -> None: ...
 
 class Relatives(_message.Message):
     __slots__ = ("parent_task_id", "child_count", "children")

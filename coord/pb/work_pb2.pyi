@@ -66,7 +66,7 @@ class HeldLease(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class ServerMessage(_message.Message):
-    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "sessions", "on_hold")
+    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "sessions", "on_hold", "pauses")
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
@@ -80,6 +80,7 @@ class ServerMessage(_message.Message):
     ALIVE_CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
     ON_HOLD_FIELD_NUMBER: _ClassVar[int]
+    PAUSES_FIELD_NUMBER: _ClassVar[int]
     answers: _containers.RepeatedCompositeFieldContainer[WorkAnswer]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
     lost: _containers.RepeatedCompositeFieldContainer[LeaseLost]
@@ -93,7 +94,8 @@ class ServerMessage(_message.Message):
     alive_clock_ms: int
     sessions: int
     on_hold: bool
-    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: bool = ..., closing: bool = ..., leader_address: _Optional[str] = ..., welcome: bool = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: bool = ...) -> None: ...
+    pauses: _containers.RepeatedCompositeFieldContainer[LeasePause]
+    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: bool = ..., closing: bool = ..., leader_address: _Optional[str] = ..., welcome: bool = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: bool = ..., pauses: _Optional[_Iterable[_Union[LeasePause, _Mapping]]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
     __slots__ = ("sequence", "results", "failure")
@@ -146,3 +148,13 @@ class LeaseEnding(_message.Message):
     grace_ms: int
     reason: str
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., grace_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class LeasePause(_message.Message):
+    __slots__ = ("task_id", "fencing_token", "paused")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    fencing_token: int
+    paused: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., paused: bool = ...) -> None: ...

@@ -49,6 +49,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Tasks/Wait": ("reader", {"task_ids": ["t1"]}),
     "coord.v1.Tasks/List": ("reader", {}),
     "coord.v1.Tasks/SetPriority": ("submitter", {"task_id": "t1"}),
+    "coord.v1.Tasks/Pause": ("submitter", {"task_id": "t1"}),
     "coord.v1.Tasks/Cancel": ("submitter", {"task_id": "t1"}),
     "coord.v1.Tasks/Retry": ("submitter", {"task_id": "t1"}),
     "coord.v1.Tasks/Redrive": ("operator", {"queue": "q", "limit": 1}),

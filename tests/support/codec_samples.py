@@ -24,6 +24,7 @@ from coord.core.boards.commands import WriteBoard
 from coord.core.boards.watches import WatchBoard
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
+from coord.core.children.controls import PauseTask
 from coord.core.children.retrying import RetryChild
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.costs.domain import SetCostLabel, SubtractCosts
@@ -441,6 +442,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.SET_KEY_BUDGET: (
         scheduling_pb2.SetKeyBudgetRequest(header=HEADER, name="l", key="k", amount=3),
         SetKeyBudget("l", "k", 3),
+    ),
+    K.PAUSE_TASK: (
+        task_pb2.PauseTaskRequest(header=HEADER, task_id="t1", resume=True),
+        PauseTask("t1", True),
     ),
     K.SET_TASK_PRIORITY: (
         task_pb2.SetTaskPriorityRequest(header=HEADER, task_id="t1", priority=-3),

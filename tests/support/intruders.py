@@ -257,6 +257,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Tasks/List", {"queue": "q"}),
         ("Tasks/List", {}),
         ("Tasks/SetPriority", {**task, "priority": 1}),
+        ("Tasks/Pause", task),
         ("Tasks/Cancel", task),
         ("Tasks/Retry", {"task_id": k.dead}),
         ("Tasks/Redrive", {"queue": "q", "limit": 1}),

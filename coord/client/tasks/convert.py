@@ -158,6 +158,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         cached_from=info.cached_from,
         not_cached=info.not_cached,
         stop_error=info.stop_error,
+        paused_by=info.paused_by,
         merged_into=info.merged_into,
         release=info.release,
         parked=info.parked,
@@ -168,7 +169,10 @@ def relatives_in(message: pb.TaskInfo | pb.ExplainTaskResponse) -> Relatives:
     if not message.HasField("relatives"):
         return NO_RELATIVES
     found = message.relatives
-    children = [Child(one.id, one.is_workflow, one.state, one.finished) for one in found.children]
+    children = [
+        Child(one.id, one.is_workflow, one.state, one.finished, one.cleanup)
+        for one in found.children
+    ]
     return Relatives(found.parent_task_id, found.child_count, tuple(children))
 
 

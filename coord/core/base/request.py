@@ -37,6 +37,7 @@ class EventKind(IntEnum):
     SESSION_ENDED = 6  # subject: decimal session id
     KV_CHANGED = 7  # subject: key, latin-1
     LEVEL_RAISED = 8  # subject: decimal level
+    TASK_PAUSE_CHANGED = 9  # subject: task_id; it concerns the descendants too
 
 
 class Event(NamedTuple):

@@ -57,6 +57,7 @@ WORKFLOW_STATES: Final[States] = {
 _NOT_RETRIED: Final[Mapping[Reason, str]] = {
     Reason.SCHEDULE_BUSY: "would overlap another run of its schedule",
     Reason.TASK_FINISHED: "the losing copy of a hedged call",
+    Reason.TASK_CLEANED_UP: "already cleaned up",
 }
 LEFT_TO_CALLER: Final = "left to a retried parent, which retries the children that it needs"
 _IN_WORKFLOW: Final = "part of a workflow"
@@ -106,7 +107,7 @@ def task_exclusion(
 ) -> str:
     """Return why an action leaves a task alone although its state fits; "" if it does not."""
     if action == Action.CANCEL:
-        return ""
+        return "the cleanup of a run" if tables.family.is_cleanup(task.serial) else ""
     if action == Action.PRIORITIZE:
         return "already at that priority" if task.priority == priority else ""
     if task.flow is not None:

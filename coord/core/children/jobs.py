@@ -7,20 +7,21 @@ not hold up the others."""
 
 from __future__ import annotations
 
-from collections.abc import Sized
 from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value
+from coord.core.children.controls import PAUSE_TASK, review
 from coord.core.children.retrying import RETRY_CHILD, ChildRetried
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import FamilyJob, JobKind, Link
-from coord.core.tasks.lifecycle.ending import cancel
+from coord.core.tasks.holding import mark_active
+from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
@@ -33,11 +34,13 @@ from coord.core.workflows.state.records import GOES_ON, Why, WorkflowState
 
 _SIGNAL: Final = int(JobKind.SIGNAL)
 _CANCEL: Final = int(JobKind.CANCEL)
+_RELEASE: Final = int(JobKind.RELEASE)
+_MAX_NODE_TASKS: Final = 100
 
 
 def _has_jobs(tables: ChildTables) -> bool:
     """Return whether anything is left to do."""
-    return tables.family.jobs.size > 0
+    return tables.family.jobs.size > 0 or tables.family.controls.due.size > 0
 
 
 def follow(ctx: Context, tables: ChildTables) -> None:
@@ -47,11 +50,15 @@ def follow(ctx: Context, tables: ChildTables) -> None:
 
 
 def go_on(ctx: Context, tables: ChildTables, max_steps: int) -> int:
-    """Do the oldest jobs, and return the number of steps: one for each signal or child."""
-    jobs, done = tables.family.jobs, 0
-    while len(jobs) and done < max_steps:
-        job = jobs.pop_first()[1]
-        if job.kind == _SIGNAL:
+    """Do the oldest jobs, and return the number of steps: one for each signal or child.
+    Held tasks come last, so that a cancellation has reached all descendants before any starts."""
+    jobs, due, done = tables.family.jobs, tables.family.controls.due, 0
+    while (jobs.size or due.size) and done < max_steps:
+        job = jobs.pop_first()[1] if jobs.size else None
+        if job is None:
+            review(ctx, tables, due.pop_first()[0])
+            done += 1
+        elif job.kind == _SIGNAL:
             signal_parent(ctx, tables.flows.journals, job.parent, job.signal)
             done += 1
         else:
@@ -66,20 +73,43 @@ def _visit(ctx: Context, tables: ChildTables, job: FamilyJob, at_most: int) -> i
     if children is None:
         return 1
     serials = list(islice(children.between(job.first, job.last, (True, True)), at_most))
+    done = 0
     for serial in serials:
-        link = tables.family.links[serial]
+        link, done = tables.family.links[serial], done + 1
         if job.kind == _CANCEL:
             _cancel(ctx, tables, serial, link)
+        elif job.kind != _RELEASE:
+            done += _descend(ctx, tables, JobKind(job.kind), serial) if link.called else 0
         elif link.kept:
             release_child(ctx, tables, serial)
-    if len(serials) == at_most and serials[-1] < job.last:
-        tables.family.push(job._replace(first=serials[-1] + 1))
-    return max(1, len(serials))
+        if done >= at_most:
+            if serial < job.last:
+                tables.family.push(job._replace(first=serial + 1))
+            return at_most
+    return max(1, done)
+
+
+def _descend(ctx: Context, tables: ChildTables, kind: JobKind, child: int) -> int:
+    """Apply AWAIT or ABANDON to a child, and pass it on. Return the number of extra steps."""
+    tasks = tables.tasks
+    nodes = [] if child in tasks.tasks else tasks.flows.newest_tasks(child, _MAX_NODE_TASKS)
+    for serial in [child, *nodes]:
+        task = tasks.tasks.get(serial)
+        if kind is JobKind.ABANDON and task is not None and may_abandon(tasks, task):
+            abandon(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
+            continue
+        if kind is JobKind.AWAIT and tables.is_active(serial):
+            mark_active(tasks, serial)
+        tables.family.visit_children(kind, serial)
+    return len(nodes)
 
 
 def _cancel(ctx: Context, tables: ChildTables, serial: int, link: Link) -> None:
     if not link.called:
         return
+    controls = tables.family.controls
+    if controls.pending.rows.size and (link.is_workflow or tables.tasks.tasks[serial].finished):
+        tables.family.push(FamilyJob(int(JobKind.ABANDON), link.parent, "", serial, serial))
     if link.is_workflow:
         if tables.flows.workflows[serial].state in GOES_ON:
             workflow = tables.flows.workflows.edit(serial)
@@ -90,6 +120,8 @@ def _cancel(ctx: Context, tables: ChildTables, serial: int, link: Link) -> None:
         task = tables.tasks.tasks.edit(serial)
         note_cause(ctx, task, Cause.PARENT_CANCELLED, link.parent)
         cancel(ctx, tables.tasks, tables.tasks.queues.edit(task.queue), task)
+    elif tables.tasks.tasks[serial].state is not COMPLETED and serial in controls.active.rows:
+        tables.family.visit_children(JobKind.CANCEL, serial)  # or a cleanup might wait forever
 
 
 def release_child(ctx: Context, tables: ChildTables, serial: int) -> None:
@@ -143,20 +175,28 @@ def _rebuild(ctx: Context, tables: ChildTables) -> None:
     """Index the links. Tasks and workflows have already marked those of them that are kept."""
     for child, link in tables.family.links.items():
         tables.family.index(child, link)
+    for one in tables.family.controls.relations():
+        one.index.update([(owner, serial) for serial, owner in one.rows.items()])
 
 
-def _jobs(tables: ChildTables) -> Sized:
-    return tables.family.jobs
+class _Backlog:
+    """The number of jobs of both kinds."""
+
+    def __init__(self, tables: ChildTables) -> None:
+        self._jobs, self._due = tables.family.jobs, tables.family.controls.due
+
+    def __len__(self) -> int:
+        return self._jobs.size + self._due.size
 
 
 CHILDREN: Final = Domain(
     "children",
     tables=make_tables,
-    commands=(RETRY_CHILD,),
+    commands=(RETRY_CHILD, PAUSE_TASK),
     replies={174: ReplyKind(ChildRetried)},
     rebuild=_rebuild,
     check=check,
     size=tables_size,
     chore=Chore(5, _has_jobs, go_on),
-    follow=Follow(_jobs, follow),
+    follow=Follow(_Backlog, follow),
 )

@@ -11,10 +11,12 @@ from coord.core.base.limits import Limits
 from coord.core.base.table import Table
 from coord.core.journal.state import RESTART_KEY
 from coord.core.state import State
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL, Family, JobKind, Link
-from coord.core.tasks.states import CANCELLED, COMPLETED
+from coord.core.tasks.states import CANCELLED, COMPLETED, SUSPENDED
 from coord.core.tasks.tables import TaskTables
-from coord.core.workflows.state.records import GOES_ON
+from coord.core.workflows.lifecycle.transitions import has_pending_handlers
+from coord.core.workflows.state.records import GOES_ON, TERMINAL
 from coord.core.workflows.state.tables import FlowTables
 
 _ROW_BYTES: Final = 300
@@ -33,7 +35,17 @@ class ChildTables:
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
         family = self.family
-        return [family.links, family.jobs, family.unlinked, family.retries, family.purged]
+        own: list[Table[Any, Any]] = [family.links, family.jobs, family.unlinked, family.retries]
+        return [*own, family.purged, *family.controls.tables()]
+
+    def is_active(self, serial: int) -> bool:
+        """Return whether a task or workflow, or anything that it has called, may be working."""
+        task, workflow = self.tasks.tasks.get(serial), self.flows.workflows.get(serial)
+        if self.family.controls.active.newest(serial) or serial in self.tasks.locks.blocks.stopping:
+            return True
+        if workflow is not None:
+            return workflow.state not in TERMINAL or has_pending_handlers(workflow)
+        return task is not None and not task.finished
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
@@ -43,15 +55,14 @@ def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
 
 def tables_size(tables: ChildTables) -> int:
     """Return the bytes of all rows."""
-    family = tables.family
-    rows = family.links.size + family.jobs.size + family.unlinked.size + family.retries.size
-    return (rows + family.purged.size) * _ROW_BYTES
+    return sum([table.size for table in tables.tables()]) * _ROW_BYTES
 
 
 def check(state: State) -> None:
     """Check the invariants. Raises InvariantViolation."""
     tables: ChildTables = state.parts["children"]
     family = tables.family
+    _check_controls(state, tables)
     unused = not len(family.links) and not len(family.jobs)
     invariant(unused or state.level >= CHILDREN_LEVEL, "children came with level 8", state.level)
     for serial in family.unlinked:
@@ -99,6 +110,29 @@ def _check_link(tables: ChildTables, child: int, link: Link) -> None:
             retried = tables.tasks.tasks[child].mod_revision > parent.mod_revision
         due = retried or _is_due(tables, JobKind.CANCEL, link.parent, child)
         invariant(due, "a called child is cancelled with its parent", where)
+
+
+def _check_controls(state: State, tables: ChildTables) -> None:
+    controls = tables.family.controls
+    invariant(not controls.in_use or state.level >= CONTROLS_LEVEL, "holds came with level 12", 0)
+    for one in controls.relations():
+        pairs = sorted((owner, serial) for serial, owner in one.rows.items())
+        invariant(pairs == list(one.index), "index of a relation", pairs)
+    for serial, task in state.tasks.items():
+        is_pending = serial in controls.pending.rows and not task.finished
+        is_held = is_pending or serial in controls.held.rows
+        if is_held or task.flow is None:
+            invariant(is_held == (task.parked and task.state is SUSPENDED), "held tasks", serial)
+        invariant(task.finished or serial not in controls.exits, "an exit is final", serial)
+    for run in controls.held.rows.values():
+        invariant(run in controls.pauses or run in controls.due, "a hold has its pause", run)
+    for run in controls.pauses:
+        invariant(run in state.tasks, "a pause goes with its task", run)
+    for run in controls.pending.rows.values():
+        may_run = run in state.tasks and state.tasks[run].state not in {COMPLETED, CANCELLED}
+        invariant(may_run or run in controls.exits, "an end triggers the cleanups", run)
+    for serial in [*controls.active.rows, *filter(controls.has_cleanups, controls.exits)]:
+        invariant(tables.is_active(serial) or serial in controls.due, "cleanups wait", serial)
 
 
 def _is_due(tables: ChildTables, kind: JobKind, parent: int, child: int) -> bool:

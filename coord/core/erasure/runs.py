@@ -13,7 +13,7 @@ from coord.core.erasure.state import ErasureTables, Found, Wanted
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.labels import EVENT_LABEL, FORK_LABEL
-from coord.core.tasks.lifecycle.ending import cancel, forget
+from coord.core.tasks.lifecycle.ending import abandon, cancel, forget, may_abandon
 from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.retention import forget_completed
@@ -96,12 +96,14 @@ def _run_here(ctx: Context, tables: ErasureTables, serial: int) -> Task | Workfl
 
 def stop_run(ctx: Context, tables: ErasureTables, serial: int, *, abort: bool) -> bool:
     """Cancel a run, and return whether it has finished. Without `abort`, the tasks of a workflow
-    are left to that workflow, so its compensations and exit handlers run."""
+    are left to that workflow, so its compensations and exit handlers run, and so do cleanups."""
     run, flows = _run_here(ctx, tables, serial), tables.flows
     if run is None:
         return True
     if isinstance(run, Task):
-        if abort or run.flow is None:
+        if not abort and tables.tasks.family.is_cleanup(serial):
+            _abandon_run_of(ctx, tables, serial)
+        elif abort or run.flow is None:
             _cancel_task(ctx, tables, serial)
     elif run.state in GOES_ON:
         why = (int(Why.ASKED), _REASON)
@@ -113,6 +115,13 @@ def stop_run(ctx: Context, tables: ErasureTables, serial: int, *, abort: bool) -
         _abort_cleanup(ctx, tables, run)
     follow(ctx, flows)
     return not _is_running(tables, serial)
+
+
+def _abandon_run_of(ctx: Context, tables: ErasureTables, cleanup: int) -> None:
+    tasks = tables.tasks
+    run = tasks.tasks.get(tasks.family.links[cleanup].parent)
+    if run is not None and may_abandon(tasks, run):
+        abandon(ctx, tasks, tasks.queues.edit(run.queue), tasks.tasks.edit(run.serial))
 
 
 def _abort_cleanup(ctx: Context, tables: ErasureTables, workflow: Workflow) -> None:

@@ -34,6 +34,7 @@ class ChildInfo(NamedTuple):
     is_workflow: bool
     state: str
     finished: bool
+    cleanup: bool = False
 
 
 class Relatives(NamedTuple):
@@ -58,14 +59,15 @@ def relatives_of(state: State, serial: int, caller: Grants | None = None) -> Rel
     newest = islice(serials.between(None, None, (True, True), True), _MAX_SEEN)
     seen = [one for child in newest if (one := _child(tables, child, caller)) is not None]
     seen.reverse()
-    seen.sort(key=lambda one: one.finished)
+    seen.sort(key=lambda one: (not one.cleanup or one.state != "dead", one.finished))
     return Relatives(parent_id, len(serials), tuple(seen[:_MAX_SHOWN]))
 
 
 def _child(tables: ChildTables, serial: int, caller: Grants | None) -> ChildInfo | None:
     task = tables.tasks.tasks.get(serial)
     if task is not None:
-        shown = ChildInfo(task.task_id, False, task.state.name.lower(), task.finished)
+        is_cleanup = tables.family.is_cleanup(serial)
+        shown = ChildInfo(task.task_id, False, task.state.name.lower(), task.finished, is_cleanup)
         return shown if sees(caller, task.queue) else None
     workflow = tables.flows.workflows[serial]
     definition = (workflow.name[0], tables.flows.stored(workflow).definition.name)

@@ -13,6 +13,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
+from coord.core.explain.controls import cleanups_of, pause_of
 from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.journal.approvals import approval_in
@@ -64,7 +65,8 @@ class Explanation(NamedTuple):
     LOCK_LOST, or WAITING while it is in the lock's queue. LOCK_TAKEN follows LOCK_LOST once the
     lock has had another holder. A task whose code is kept has RELEASE, and PINNED if it
     cannot leave that release. A task whose retry or locks wait for a worker has STOPPING, and
-    one whose worker gave up that wait has STOP_ERROR."""
+    one whose worker gave up that wait has STOP_ERROR. PAUSED comes first if a task or its ancestor
+    is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED."""
 
     state: TaskState
     summary: str
@@ -111,7 +113,7 @@ def explain_task(
     elif task.state is TaskState.CLAIMED:
         found = [_running(state.level, task, info)]
     elif task.state is TaskState.SUSPENDED:
-        found = [_parked(info) if task.parked else _suspended(info, watched)]
+        found = _parked(state, task, info) if task.parked else [_suspended(info, watched)]
     else:
         found = _waiting(state, queue, task, info, ahead, blockers)
         if not workers:
@@ -123,6 +125,7 @@ def explain_task(
     if state.ctx.on_hold and not task.finished:
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
+    found = pause_of(info) + found + cleanups_of(state.task_tables, task, relatives)
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += locks.stopping(task) + _stop_error(task)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
@@ -153,6 +156,8 @@ def _activity_of(state: State, now_ms: int, caller: Grants | None, task: Task) -
         return "has finished"
     if task.state is TaskState.CLAIMED:
         return f"is running on {info.worker or f'session {info.session_id}'}"
+    if info.paused_by:
+        return "is paused"
     if task.parked:
         return "belongs to a paused workflow"
     if task.state is TaskState.SUSPENDED:
@@ -329,9 +334,11 @@ def _blocker_of(task_id: str, name: str) -> Blocker:
     return Blocker("dependency", name, "WAITING", f"its handler is waiting for {what}", when)
 
 
-def _parked(info: TaskInfo) -> tuple[str, str]:
-    paused = "" if info.place is None else ascii(info.place.workflow_id)
-    return "WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused"
+def _parked(state: State, task: Task, info: TaskInfo) -> list[tuple[str, str]]:
+    if info.place is None or task.serial in state.task_tables.family.controls.held.rows:
+        return []
+    paused = ascii(info.place.workflow_id)
+    return [("WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused")]
 
 
 def _suspended(info: TaskInfo, watched: list[Blocker]) -> tuple[str, str]:

@@ -43,6 +43,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.declared.options import with_keys_of
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
@@ -63,6 +64,7 @@ _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 _FORK_POINT_LEVEL: Final = 9
 _EFFECT_FILES_KEY: Final = "about effect files"  # begins the entry with the files of an effect
+_CLEANUP_KEY: Final = "$cleanup "  # begins the first entry of `ctx.on_exit`
 _CHILDREN_LOOKED_AT: Final = 10_000  # a journal cannot record more calls
 _TEXTS: Final = {
     "after": "its journal has only {0} entries",
@@ -72,6 +74,8 @@ _TEXTS: Final = {
     " wait for the child or cancel it",
     "lock": "it was inside a ctx.lock block at that point, and the fork would continue without"
     " the lock; fork after entry {0} to take the lock again",
+    "cleanup": "it had registered a cleanup by then, which releases what the fork would use; fork"
+    " after entry {0} or earlier, before the resource was acquired",
     "request": "one of its requests has no reply yet, and only the original would get it; wait for"
     " the reply, or fork after entry {0} to send the request again",
 }
@@ -134,6 +138,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         calls = open_calls(tables.tasks, source, entries, command.after)
     refused = _check(tables, source, len(entries), command)
     refused = refused or _check_locks(source, entries[: command.after])
+    refused = refused or _check_cleanups(ctx, source, entries[: command.after])
     refused = refused or _check_calls(tables, source, command.after, calls)
     refused = refused or check_upload(ctx, blobs, command.payload)
     refused = refused or _check_approvals(ctx, tables, source, command.after)
@@ -197,6 +202,13 @@ def _check(tables: JournalTables, source: Task, length: int, command: ForkTask) 
 def _check_locks(source: Task, copied: list[Entry]) -> Rejected | None:
     request = first_open_block(copied)
     return _refusal(source, "lock", str(request - 1)) if request else None
+
+
+def _check_cleanups(ctx: Context, source: Task, copied: list[Entry]) -> Rejected | None:
+    for before, entry in enumerate(copied if ctx.level >= CONTROLS_LEVEL else ()):
+        if entry.key.startswith(_CLEANUP_KEY):
+            return _refusal(source, "cleanup", str(before))
+    return None
 
 
 def _check_calls(

@@ -191,7 +191,7 @@ def _retry_from(
     if task.state not in {DEAD, CANCELLED} or task.mod_revision != command.ended_revision:
         return _unresolvable(task, "retried")
     obstacle = check_readmission(tables.tasks, task, ctx.level)
-    if obstacle is not None and task.flow is None:
+    if obstacle is not None and (task.flow is None or obstacle.reason is Reason.TASK_CLEANED_UP):
         return obstacle
     journal, note = tables.journals.get(task.serial) or Journal(), command.foreseen.encode()
     number = journal.last + 1

@@ -93,6 +93,17 @@ def _task_not_finished(values: Values) -> str:
     return f"task {task_id} is {state}; only a dead or cancelled task can be retried"
 
 
+def task_cleaned_up(task: Task) -> Rejected:
+    return refuse(Reason.TASK_CLEANED_UP, ("task_id", task.task_id))
+
+
+def _task_cleaned_up(values: Values) -> str:
+    return (
+        f"task {values['task_id']} cannot be retried, because its cleanups (ctx.on_exit) have been"
+        " triggered and release what it was using: submit a new task"
+    )
+
+
 def not_in_workflow(task: Task) -> Rejected:
     """The refusal of a commit that only the task of a workflow can have."""
     return refuse(
@@ -251,6 +262,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.TASK_NOT_CLAIMED: _task_not_claimed,
     Reason.TASK_FINISHED: _task_finished,
     Reason.TASK_NOT_FINISHED: _task_not_finished,
+    Reason.TASK_CLEANED_UP: _task_cleaned_up,
     Reason.QUEUE_NOT_FOUND: _queue_not_found,
     Reason.QUEUE_NOT_EMPTY: _queue_not_empty,
     Reason.QUEUE_BEING_DELETED: _queue_being_deleted,

@@ -16,6 +16,7 @@ from coord.core.base.context import Context
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.tasks.controls import Controls
 from coord.core.tasks.records import Task
 
 CHILDREN_LEVEL: Final = 8
@@ -32,6 +33,7 @@ class Parent(NamedTuple):
     fencing_token: int
     called: bool = False
     hedged: bool = False
+    cleanup: bool = False
 
 
 @dataclass(slots=True)
@@ -47,6 +49,7 @@ class Link:
     winner: int = 0  # this task or its other copy: see `coord.core.tasks.lifecycle.hedges`
     inherited: tuple[str, ...] = ()  # the labels that a task has from its parent
     observed: bool = False  # the parent has seen it fail; from level 10 on
+    cleanup: bool = False  # see `coord.core.tasks.controls`; from level 12 on
 
 
 class JobKind(IntEnum):
@@ -55,6 +58,8 @@ class JobKind(IntEnum):
     SIGNAL = 1  # tell the parent that a child has ended
     CANCEL = 2  # cancel the called children
     RELEASE = 3  # stop keeping the children
+    AWAIT = 4  # make a first cleanup wait for the descendants that already exist
+    ABANDON = 5  # trigger the cleanups of dead descendants
 
 
 class FamilyJob(NamedTuple):
@@ -71,7 +76,7 @@ class FamilyJob(NamedTuple):
 class Family:
     """The links, and the jobs that are still to be done."""
 
-    __slots__ = ("_tasks", "children", "jobs", "links", "purged", "retries", "unlinked")
+    __slots__ = ("_tasks", "children", "controls", "jobs", "links", "purged", "retries", "unlinked")
 
     def __init__(self, tasks: Table[int, Task]) -> None:
         self._tasks = tasks
@@ -92,6 +97,7 @@ class Family:
         self.purged: Table[int, int] = Table(
             "purged_children", _encode_revision, _decode_revision, place=635
         )
+        self.controls = Controls()
         # ---- derived
         self.children: ShardedDict[int, SortedKeys[int]] = ShardedDict()  # by parent
 
@@ -108,6 +114,10 @@ class Family:
             self.children.put(link.parent, siblings)
         siblings.add(child)
 
+    def is_cleanup(self, serial: int) -> bool:
+        link = self.links.get(serial)
+        return link is not None and link.cleanup
+
     def inherited_by(self, task: int) -> tuple[str, ...]:
         """Return the names of the labels that a task has inherited."""
         link = self.links.get(task)
@@ -116,6 +126,8 @@ class Family:
     def remove(self, ctx: Context, child: int, ran_at: int) -> None:
         """Remove the rows of a task or workflow that is purged, if it has any. `ran_at` is the
         task's last fencing token, or the revision at which the workflow ended."""
+        if self.controls.in_use:
+            self.controls.review(child)
         if self.purged.size and child in self.purged:
             ran_at = max(ran_at, self.purged.remove(child))
         if self.unlinked.size and child in self.unlinked:
@@ -142,7 +154,7 @@ class Family:
             self.push(FamilyJob(int(JobKind.SIGNAL), link.parent, signal))
 
     def visit_children(self, kind: JobKind, parent: int) -> None:
-        """Have the children that a task has now cancelled or released."""
+        """Add a job for the children that a task has now."""
         serials = self.children.get(parent)
         if serials is not None:
             self.push(FamilyJob(int(kind), parent, "", serials.first(), serials.last()))
@@ -167,6 +179,8 @@ def _decode_names(row: GivenRow) -> tuple[int, tuple[str, ...]]:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    if link.cleanup:
+        return (*row, link.winner, link.inherited, link.observed, True)
     if link.observed:
         return (*row, link.winner, link.inherited, True)
     if link.inherited:
@@ -177,7 +191,7 @@ def _encode_link(child: int, link: Link) -> Row:
 def _decode_link(row: GivenRow) -> tuple[int, Link]:
     link = Link(*row[1:7])
     link.inherited = tuple(row[7]) if len(row) > 7 else ()
-    link.observed = len(row) > 8
+    link.observed, link.cleanup = len(row) > 8 and row[8], len(row) > 9
     return row[0], link
 
 

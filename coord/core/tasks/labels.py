@@ -12,6 +12,7 @@ nodes."""
 
 MAILBOX_LABEL: Final = "mailbox"
 FORK_LABEL: Final = "forked_from"
+EXIT_LABEL: Final = "coord/exit_state"  # of a cleanup: the state in which its run has ended
 
 IDENTITY_LABELS: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL, MAILBOX_LABEL, FORK_LABEL})
 """Children do not inherit these, because a child is not that agent, fork or scheduled run."""

@@ -24,6 +24,7 @@ from coord.core.tasks.cache.sharing import (
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.holding import paused_by
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
@@ -72,6 +73,7 @@ class TaskInfo(NamedTuple):
     merged_into: str = ""
     release: str = ""
     stop_error: str = ""
+    paused_by: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -131,6 +133,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
     """Return a task as readers see it."""
     now_ms = max(now_ms, state.now_ms)
     lease, spec, is_dropped = task.lease, spec_of(task), is_compact(state.task_tables, task)
+    pause = paused_by(state.task_tables, task.serial)
     if is_dropped:  # only a fork may still use it
         spec.payload = b""
     return TaskInfo(
@@ -166,6 +169,9 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         merged_into=merged_into(state.task_tables, task),
         release=task.release,
         stop_error=task.stop_error,
+        paused_by=task_id_of(pause)
+        if pause and (pause == task.serial or not task.finished)
+        else "",
     )
 
 

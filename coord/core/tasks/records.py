@@ -189,7 +189,7 @@ class Task:
     last_attempt: LastAttempt | None = None  # that did not complete it; from level 4 on
     wait: Wait | None = None  # until its outcome is in the journal; from level 4 on
     flow: FlowPlace | None = None  # from level 6 on
-    # SUSPENDED because its workflow is paused, and not because it waits for something.
+    # SUSPENDED because it is held or its workflow is paused, and not because its handler waits.
     parked: bool = False
     spending: Spending | None = None  # from level 8 on
     trace: str = ""  # see `coord.core.base.traces`; that of a workflow is not copied here
@@ -205,6 +205,7 @@ class Task:
     is_bound: bool = False  # likewise
     stop_error: str = ""  # see `coord.core.tasks.attempts.stopping`; from level 12 on
     pin: ReleasePin | None = None  # from level 12 on
+    holds_key: bool = False  # it keeps its concurrency key while it is held; from level 12 on
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -229,8 +230,8 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    is_marked = t.cache_key or t.dialect or t.release or t.stop_error
-    if t.flow is not None or t.spending is not None or t.trace or is_marked:
+    is_marked = t.cache_key or t.dialect or t.release or t.stop_error or t.holds_key
+    if t.flow is not None or t.spending is not None or t.trace or t.parked or is_marked:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
         last = None if t.last_attempt is None else tuple(t.last_attempt)
@@ -241,8 +242,10 @@ def encode_task(_: int, t: Task) -> Row:
         if is_marked:
             cached = (t.cache_key, t.cached_from, *(t.unshared or ())) if t.cache_key else None
             row = (*row, spending, t.trace, cached)
-            if t.stop_error or t.pin:
+            if t.stop_error or t.pin or t.holds_key:
                 row = (*row, t.dialect, t.release, t.is_behind, t.is_bound, t.stop_error)
+                if t.holds_key:
+                    return (*row, t.pin and tuple(t.pin), True)
                 return (*row, tuple(t.pin)) if t.pin else row
             if t.release:
                 row = (*row, t.dialect, t.release, t.is_behind)
@@ -421,7 +424,8 @@ def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
         task.release, task.is_behind = _shared(row[38]), row[39]
         task.is_bound = len(row) > 40 and row[40]
         task.stop_error = row[41] if len(row) > 41 else ""
-        task.pin = _shared(ReleasePin(*row[42])) if len(row) > 42 else None
+        task.pin = _shared(ReleasePin(*row[42])) if len(row) > 42 and row[42] else None
+        task.holds_key = len(row) > 43
 
 
 def share_fields(task: Task) -> None:

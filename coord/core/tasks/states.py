@@ -8,7 +8,7 @@
 
 A task that becomes ready again waits as SCHEDULED while its time has not come. A suspended task
 waits for a signal or a time of its own, and nobody holds it; so does a ready one whose workflow is
-paused."""
+paused, and one that is held (`coord.core.tasks.controls`)."""
 
 from __future__ import annotations
 

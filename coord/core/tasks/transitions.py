@@ -26,7 +26,10 @@ from coord.core.tasks.attempts.hard_budgets import await_refused, stop_awaiting
 from coord.core.tasks.attempts.model_calls import REQUESTS_LEVEL
 from coord.core.tasks.attempts.requests import settle_lease
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
+from coord.core.tasks.cache.state import takes_turns
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.events import Change
+from coord.core.tasks.holding import holding_pause, mark_active
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.records import Queue
@@ -70,13 +73,17 @@ _TRIMMED_AT_ONCE: Final = 8  # more than one, so that trimming ends while more a
 def wait_or_ready(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, ready_at_ms: int
 ) -> None:
-    """To READY, or to SCHEDULED if its time (cluster or calendar) has not come.
+    """To READY, or to SCHEDULED if its time (cluster or calendar) has not come, or to SUSPENDED
+    if it is held.
 
     The task is in no index: it is new, or `leave` was called."""
     if task.token and task.serial in tables.locks.blocks.stopping:
         stopping = tables.locks.blocks.stopping.edit(task.serial)
         stopping.ready_at_ms = ready_at_ms
         ready_at_ms = stopping.retry_at_ms(ctx.now_ms)
+    had_key = task.needs is not None and keeps_key(task)
+    task.parked = task.parked and ctx.level < CONTROLS_LEVEL
+    task.holds_key = False
     task.ready_at_ms = ready_at_ms
     task.since_ms = ctx.now_ms
     task.mod_revision = ctx.next_revision()
@@ -87,6 +94,8 @@ def wait_or_ready(
         task.ready_at_ms = 0
     else:
         task.state = READY
+    if tables.family.controls.in_use:
+        _apply_controls(tables, task, had_key=had_key)
     enter(ctx, tables, queue, task)
     if task.mod_revision != task.serial or has_timer(task):  # a new task has none to remove
         arm(ctx, task)
@@ -95,6 +104,20 @@ def wait_or_ready(
         announce_ready(ctx, queue)
     if task.flow is not None and tables.flows.halted:
         tables.flows.set_aside(task)
+
+
+def _apply_controls(tables: TaskTables, task: Task, *, had_key: bool) -> None:
+    controls = tables.family.controls
+    controls.held.discard(task.serial)
+    mark_active(tables, task.serial)
+    if task.serial in controls.pending.rows:
+        task.dies_at_ms = 0  # the total timeout of a cleanup counts from its start
+    elif task.state is READY and (run := holding_pause(tables, task)):
+        controls.held.add(task.serial, run)
+        task.holds_key = had_key and not takes_turns(task)
+    else:
+        return
+    task.state, task.parked, task.ready_at_ms = SUSPENDED, True, 0
 
 
 def announce_ready(ctx: Context, queue: Queue) -> None:
@@ -143,7 +166,7 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
 
 
 def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms: int) -> None:
-    """CLAIMED or SCHEDULED back to its queue."""
+    """Return an unfinished task to its queue."""
     leave(ctx, tables, queue, task)
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms + delay_ms)
 
@@ -327,7 +350,8 @@ def _is_in_burst(task: Task) -> bool:
 
 def keeps_key(task: Task) -> bool:
     """Return whether a task keeps its concurrency key although no worker holds the task."""
-    return task.state is SUSPENDED and task.wait is not None and task.wait.keeps and not task.parked
+    keeps = task.holds_key if task.parked else task.wait is not None and task.wait.keeps
+    return keeps and task.state is SUSPENDED
 
 
 def oldest_ready_since_ms(tables: TaskTables, queue: Queue) -> int | None:

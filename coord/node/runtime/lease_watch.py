@@ -17,6 +17,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
+from coord.core.tasks.holding import paused_by
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import WorkflowEvent
@@ -44,7 +45,15 @@ class Ending(NamedTuple):
     reason: str
 
 
-Tell = Callable[[Lost | Ending], None]
+class Pause(NamedTuple):
+    """See coord.v1.LeasePause."""
+
+    task_id: str
+    fencing_token: int
+    paused: bool
+
+
+Tell = Callable[[Lost | Ending | Pause], None]
 
 
 class LeaseWatch:
@@ -53,8 +62,8 @@ class LeaseWatch:
     def __init__(self, state: Callable[[], State]) -> None:
         self._state = state
         # By task: (fencing token, namespace, whom to tell). Anybody can name a lease, so a second
-        # watch must not replace that of the holder.
-        self._watches: dict[str, dict[tuple[int, str, Tell], None]] = {}
+        # watch must not replace that of the holder. The value says whether it knows of a pause.
+        self._watches: dict[str, dict[tuple[int, str, Tell], bool]] = {}
 
     def __len__(self) -> int:
         """Return the number of watched tasks."""
@@ -69,7 +78,7 @@ class LeaseWatch:
     ) -> None:
         """Call `tell` once when the task is lost, or now if it is lost already; and before that
         when it is about to be taken away."""
-        self._watches.setdefault(task_id, {})[fencing_token, namespace, tell] = None
+        self._watches.setdefault(task_id, {})[fencing_token, namespace, tell] = False
         self._look(task_id, fencing_token, namespace, tell)
 
     def unwatch(
@@ -91,9 +100,13 @@ class LeaseWatch:
         """Check the watched tasks that these events concern."""
         if not self._watches:
             return
+        is_pause_changed = False
         for event in events:
+            is_pause_changed |= event.kind is EventKind.TASK_PAUSE_CHANGED
             if event.kind in _NEWS:
                 self._look_at(cast(str, event.subject))
+        if is_pause_changed:
+            self.look_everywhere()
 
     def look_everywhere(self) -> None:
         """Check all watched tasks, because the whole state may have changed."""
@@ -112,6 +125,11 @@ class LeaseWatch:
             tell(lost)
         elif (ending := what_awaits(state, task_id, token)) is not None:
             tell(ending)
+        watches, key = self._watches.get(task_id, {}), (token, namespace, tell)
+        paused = token <= state.revision and paused_by(state.task_tables, serial_of(task_id)) > 0
+        if watches.get(key, paused) != paused:
+            watches[key] = paused
+            tell(Pause(task_id, token, paused))
 
 
 def what_awaits(state: State, task_id: str, fencing_token: int) -> Ending | None:

@@ -3,7 +3,9 @@
 Such an attempt is *stopping*. Its retry waits, and so do the locks of its task and of the tasks
 that have called it. Requests with its token are refused like any stale ones, but a heartbeat
 prolongs the wait by one lease, and a release ends it. The wait also ends with that lease or the
-worker's session, and when an operator has released all of those locks."""
+worker's session, and when an operator has released all of those locks.
+
+The cleanups of its task and of those callers wait for it in the same way."""
 
 from __future__ import annotations
 
@@ -29,22 +31,25 @@ _MAX_ERROR_CHARS: Final = 1_024
 def begin(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Start the wait, if one is needed. Call this before taking a task from its worker."""
     lease, blocks = task.lease, tables.locks.blocks
-    if lease is None or not blocks.rows.size or ctx.level < STOPPING_LEVEL:
+    is_awaited = tables.family.controls.is_awaited(task.serial)
+    if lease is None or not (blocks.rows.size or is_awaited) or ctx.level < STOPPING_LEVEL:
         return
     until_ms, session_id = lease.expires_at_ms, lease.session_id
     owners = [one for one in _callers(tables, task) if holds_lock(tables.locks, one, task.token)]
     owners += [task.serial] if holds_lock(tables.locks, task.serial) else []
-    if owners and until_ms > ctx.now_ms and is_open(ctx, tables.sessions, session_id):
+    is_alive = until_ms > ctx.now_ms and is_open(ctx, tables.sessions, session_id)
+    if (owners or is_awaited) and is_alive:
         row = Stopping(tuple(owners), task.token, session_id, lease.worker, lease.ttl_ms, until_ms)
         blocks.stopping.insert(task.serial, row)
         index(ctx, tables, task.serial, row)
 
 
 def is_under_lock(level: int, tables: TaskTables, task: Task) -> bool:
-    """Return whether a caller's lock may come to wait for the attempt that was just claimed."""
+    """Return whether a cleanup or a caller's lock may come to wait for a new attempt."""
     blocks = tables.locks.blocks
     may_wait = blocks.rows.size > 0 and level >= STOPPING_LEVEL
-    return may_wait and any(map(blocks.count, _callers(tables, task)))
+    is_awaited = tables.family.controls.is_awaited(task.serial)
+    return is_awaited or (may_wait and any(map(blocks.count, _callers(tables, task))))
 
 
 def _callers(tables: TaskTables, task: Task) -> Iterator[int]:
@@ -88,9 +93,11 @@ def prolong(ctx: Context, tables: TaskTables, serial: int) -> None:
 
 
 def finish_if_unlocked(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """End the wait, if there is one and it has no lock left to protect."""
+    """End the wait, if there is one and no lock or cleanup is left to wait for it."""
     row = tables.locks.blocks.stopping.get(serial)
-    if row is not None and not any(holds_lock(tables.locks, one) for one in row.owners):
+    if row is None or tables.family.controls.is_awaited(serial):
+        return
+    if not any(holds_lock(tables.locks, one) for one in row.owners):
         finish(ctx, tables, serial)
 
 
@@ -104,6 +111,7 @@ def finish(ctx: Context, tables: TaskTables, serial: int, why: SessionEnd | None
         blocks.awaited.remove((owner, serial))
         if not blocks.awaited_by(owner):
             blocks.review((owner, 0))
+    tables.family.controls.review(serial)
     _move_retry(ctx, tables, serial, row.ready_at_ms)
 
 

@@ -15,7 +15,9 @@ from coord.core.base.request import EventKind
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.flows import Halt
+from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import cancel
 from coord.core.tasks.mail import mailbox_in
 from coord.core.tasks.pinning import loosen
@@ -23,7 +25,7 @@ from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
 from coord.core.tasks.states import READY, SUSPENDED
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import arm, enter, leave, wait_or_ready
+from coord.core.tasks.transitions import arm, enter, leave, requeue, wait_or_ready
 
 # A task that ends while it is parked keeps its `parked` flag, even through a retry. From this level
 # on, that stale flag has no effect.
@@ -64,6 +66,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
 
 def is_halted(tables: TaskTables, task: Task) -> bool:
     """Return whether a ready task is withheld from all workers."""
+    if tables.family.controls.pauses.size and holding_pause(tables, task):
+        return True
     if task.flow is None or not tables.flows.halted:
         return False
     return bool(tables.flows.halt_of(task) != Halt.NONE)
@@ -80,14 +84,16 @@ def halt_at_claim(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 
 def halt(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """Remove a task of a halted workflow from its queue. Cancel it if the workflow is stopped; park
-    it if the workflow is paused and the task is ready."""
+    """Remove a halted task from its queue. Cancel it if its workflow is stopped; park it if it is
+    ready, and its workflow or an ancestor is paused."""
     queue = tables.queues.edit(task.queue)
-    how = tables.flows.halt_of(task)
+    how = Halt.NONE if task.flow is None else tables.flows.halt_of(task)
     if how == Halt.STOPPED:
         stop_task(ctx, tables, task)
     elif how == Halt.PAUSED and task.state is READY:
         _park(ctx, tables, queue, tables.tasks.edit(task.serial))
+    elif task.state is READY and holding_pause(tables, task):
+        requeue(ctx, tables, queue, tables.tasks.edit(task.serial), 0)
 
 
 def stop_task(ctx: Context, tables: TaskTables, task: Task) -> None:
@@ -117,5 +123,5 @@ def is_parked(ctx: Context, task: Task) -> bool:
 def unpark(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """SUSPENDED back to READY, because its workflow continues."""
     leave(ctx, tables, queue, task)
-    task.parked = False
+    task.parked = task.parked and ctx.level >= CONTROLS_LEVEL  # `wait_or_ready` then decides
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)

@@ -19,6 +19,7 @@ from coord.core.domain import Trim
 from coord.core.scheduling.needs import Needs
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
@@ -82,6 +83,14 @@ def _without_following(command: Any) -> None:
 
 
 FOLLOW_TRIM: Final = Trim(10, _without_following, optional=True)
+
+
+def _without_cleanup(command: Any) -> None:
+    if command.parent is not None:
+        command.parent = command.parent._replace(cleanup=False)
+
+
+CLEANUP_TRIM: Final = Trim(CONTROLS_LEVEL, _without_cleanup)
 
 
 def queue_in(command: Any) -> str:

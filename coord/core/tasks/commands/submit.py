@@ -20,6 +20,7 @@ from coord.core.tasks import legacy
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import (
+    CLEANUP_TRIM,
     FOLLOW_TRIM,
     LIMIT_KEY_US,
     SUBMITS,
@@ -40,7 +41,7 @@ from coord.core.tasks.lifecycle.creation import (
     MAX_REPLACED,
 )
 from coord.core.tasks.lifecycle.debouncing import merged_into
-from coord.core.tasks.lifecycle.ending import cancel, unblock_key
+from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
 from coord.core.tasks.lifecycle.gangs import validate_gang
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
@@ -105,6 +106,8 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
         refused = validate_gang(command.tasks)
     if refused is None and command.parent is not None:
         refused = validate_lease(command.parent.task_id, command.parent.fencing_token)
+        if command.parent.cleanup and (command.parent.called or command.gang or command.tasks[1:]):
+            refused = invalid("parent.cleanup", "a cleanup is one task, without `called` or `gang`")
     if refused is None and command.version:
         refused = validate_name("version", command.version)
     if refused is None and len(command.traces) not in {0, 1, len(command.tasks)}:
@@ -272,7 +275,7 @@ SUBMIT: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.submit_digest,
-    trims=(*legacy.SUBMIT_TRIMS, RECEIPT_TRIM, compression_trim("tasks", "payload")),
+    trims=(*legacy.SUBMIT_TRIMS, RECEIPT_TRIM, CLEANUP_TRIM, compression_trim("tasks", "payload")),
 )
 
 
@@ -312,19 +315,19 @@ def _cancel_cost(state: State, namespace: str, command: CancelTask) -> int:
 
 def _cancel(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected | TaskChanged:
     """Cancelling a task again changes nothing. A dead task can be cancelled only while it blocks an
-    ordered key."""
+    ordered key or has pending cleanups."""
     task = tables.task_here(ctx, addressed(tables, command))
     if task is None:
         return task_not_found(command.task_id)
     if task.state is CANCELLED:
         successor = merged_into(tables, task)
         return task_replaced(task, successor) if successor else _changed(task)
-    if task.finished and not blocks_key(task):
+    if task.finished and not (blocks_key(task) or may_abandon(tables, task)):
         return task_finished(task)
     task = tables.tasks.edit(task.serial)
     if command.reason and not (task.finished and task.flow is not None):
         note_error(task, command.reason)
-    end = unblock_key if task.finished else cancel
+    end = abandon if task.finished else cancel
     end(ctx, tables, tables.queues.edit(task.queue), task)
     return _changed(task)
 

@@ -51,7 +51,7 @@ def marked_if_early(
         return options
     mark = _EARLY
     if origin is not None:
-        if not applies(DECLARED, origin):
+        if not applies(DECLARED, origin) or origin.cleans_up:
             return options
         if origin.tenant and needs is not None and needs.fairness_key == origin.tenant:
             mark |= _INHERITED_TENANT

@@ -8,8 +8,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Final
 
 from coord.common.records import NamedTuple
+from coord.core.base import bounds
 from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.names import Name
@@ -47,6 +49,12 @@ from coord.core.tasks.records import task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.versioning import pinned_needs
+
+_CLEANUPS_BEYOND_QUOTA: Final = 10
+_KEYED_CLEANUP: Final = (
+    "a cleanup cannot have a concurrency key, because other tasks of that key could replace it or"
+    " wait behind it: use a named limit"
+)
 
 
 class Submitted(NamedTuple):
@@ -162,10 +170,14 @@ def _check(
 ) -> Rejected | Digests:
     """Return why a batch is refused, or the digests of its new tasks that have a key. Digests cover
     what was `given`, so that a repeated submit matches whatever it would inherit."""
+    run = 0 if origin is None else origin.cleans_up
     for spec in specs:
+        if run and spec.needs is not None and spec.needs.concurrency_key:
+            return bounds.invalid("concurrency_key", _KEYED_CLEANUP)
         if invalid := check_conflicts(spec):
             return invalid
-    checked = check_submit(ctx, tables, specs, given, refuse_infeasible)
+    is_exempt = run > 0 and _may_exceed_quota(tables, run)
+    checked = check_submit(ctx, tables, specs, given, refuse_infeasible, is_exempt)
     if isinstance(checked, Rejected):
         return checked
     refused = check_gang(ctx, tables, specs, refuse_infeasible) if gang else None
@@ -177,6 +189,12 @@ def _check(
     if refused is None and (version or tables.scheduling.versions.exist):
         refused = _admit_versions(ctx, tables, specs, version)
     return checked if refused is None else refused
+
+
+def _may_exceed_quota(tables: TaskTables, run: int) -> bool:
+    """A run that its quota has admitted must be able to register its first cleanups."""
+    count = tables.family.controls.pending.count(run)
+    return count < _CLEANUPS_BEYOND_QUOTA and not tables.family.is_cleanup(run)
 
 
 def _admit_versions(

@@ -20,6 +20,7 @@ from coord.core.scheduling.versions import version_in
 from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.declared.early import EARLY_LEVEL, marked_if_early
+from coord.core.tasks.family import JobKind
 from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
@@ -96,6 +97,10 @@ def create_task(
         if origin.link is not None:
             task.kept = True
             tables.family.add(serial, replace(origin.link))
+        if run := origin.cleans_up:
+            if not tables.family.controls.has_cleanups(run):
+                tables.family.visit_children(JobKind.AWAIT, run)
+            tables.family.controls.pending.add(serial, run)
         if origin.lineage is not None:
             _inherit_release(tables, task, origin.lineage)
             needs = needs_for_pin(task, needs) if task.pin else needs

@@ -17,6 +17,7 @@ from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_
 from coord.core.tasks.attempts import stopping
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import TASK_SIGNAL, JobKind
+from coord.core.tasks.holding import note_end
 from coord.core.tasks.lifecycle.hedges import other_copy
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.queues.quota import drop_surplus
@@ -102,6 +103,7 @@ def enter_finished(
     if tables.family.links.size:
         tables.cache.review(ctx, task)
         _tell_family(ctx, tables, task)
+    note_end(ctx, tables, task, exits=state is not DEAD)
     if tables.boards.watching:
         tables.boards.task_ended(task.serial)
     tables.locks.blocks.task_ended(task.serial)
@@ -155,6 +157,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
         queue.kept_by_flows -= 1
     if task.flow is not None:
         tables.flows.forgotten(ctx, task)
+    note_end(ctx, tables, task, exits=True)
     tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
     if serial in tables.blobs.owners:
@@ -174,6 +177,27 @@ def cancel_dead(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> N
     tables.extensions.retried(task.serial, ctx.now_ms)
     task.extended = False
     enter_finished(ctx, tables, queue, task, CANCELLED)
+
+
+def may_abandon(tables: TaskTables, task: Task) -> bool:
+    """Return whether a task is dead with cleanups that a cancellation would trigger. A running
+    workflow decides for itself whether its node is retried."""
+    if task.state is not DEAD or not tables.family.controls.has_cleanups(task.serial):
+        return False
+    return task.flow is None or not tables.flows.is_running(task.flow.workflow)
+
+
+def abandon(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Cancel a task that `may_abandon` or `blocks_key`. That of a workflow stays dead."""
+    if task.flow is None:
+        cancel_dead(ctx, tables, queue, task)
+        return
+    if may_abandon(tables, task):
+        note_end(ctx, tables, task, exits=True)
+        tables.family.visit_children(JobKind.CANCEL, task.serial)
+        ctx.next_revision()
+    if blocks_key(task):
+        unblock_key(ctx, tables, queue, task)
 
 
 def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -40,6 +40,7 @@ def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin 
         return held.rejected
     task = tables.tasks[serial_of(parent.task_id)]
     hedged, inherits = parent.hedged or is_hedged(tables, task), ctx.level >= LIFECYCLE_LEVEL
+    hedged = hedged and not parent.cleanup  # each copy has its own, which runs once
     labels = _labels_for_children(ctx, tables, task) if inherits and task.labels else ()
     if mark := tables.events.mark_of(task):
         labels = labels_of({**dict(labels), EVENT_LABEL: mark})
@@ -49,7 +50,7 @@ def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin 
         task.needs.fairness_key if inherits and task.needs is not None else "",
         version_in(task.needs),
         trace_of(tables, task),
-        Link(task.serial, False, parent.called, hedged),
+        Link(task.serial, False, parent.called, hedged, cleanup=parent.cleanup),
         holders=holders_from(ctx, tables, task.serial) if task.labels else (),
         lineage=tables.releases.lineage(ctx.level, task),
     )

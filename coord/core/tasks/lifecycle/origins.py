@@ -110,10 +110,18 @@ class Origin(NamedTuple):
     holders: tuple[Holder, ...] = ()
     lineage: Lineage | None = None
 
+    @property
+    def cleans_up(self) -> int:
+        """The serial of the run whose cleanup the new task is, or 0."""
+        return self.link.parent if self.link is not None and self.link.cleanup else 0
+
 
 def applies(rule: str, origin: Origin | None) -> bool:
     """Return whether a rule applies to an origin. None is a plain submit. A child is exempt from
-    DEBOUNCE only if its parent has called it, rather than submitted it."""
+    DEBOUNCE only if its parent has called it, rather than submitted it. Nothing replaces a
+    cleanup."""
+    if origin is not None and origin.cleans_up and rule in (CACHE, DEBOUNCE):
+        return False
     if rule == DEBOUNCE and origin is not None and origin.link is not None:
         return not origin.link.called
     return rule not in EXEMPTIONS[Kind.SUBMIT if origin is None else origin.kind]

@@ -18,7 +18,7 @@ from coord.core.base.bounds import beyond_share, may_be_beyond
 from coord.core.base.context import Context
 from coord.core.base.digests import DERIVED_LEVEL, is_legacy
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
-from coord.core.base.refusal import Rejected, limit_exceeded, share_exceeded
+from coord.core.base.refusal import Reason, Rejected, limit_exceeded, share_exceeded
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.feasibility import Feasibility, refuse_gang
 from coord.core.scheduling.lanes import ClassKey
@@ -62,11 +62,12 @@ def check_submit(
     specs: list[TaskSpec],
     given: list[TaskSpec],
     refuse_infeasible: bool,
+    may_exceed_quota: bool = False,
 ) -> Rejected | Digests:
     """Return why a submit is refused, or the digests of its new tasks that have a key. Those
     cover the specs as the submitter has `given` them."""
     feasibility = Feasibility(ctx, tables.scheduling) if refuse_infeasible else None
-    if len(specs) == 1 and not specs[0].idempotency_key:
+    if len(specs) == 1 and not (specs[0].idempotency_key or may_exceed_quota):
         return _check_one(ctx, tables, specs[0], feasibility) or {}
     wanted: dict[str, _Wanted] = {}
     fresh: Digests = {}
@@ -89,6 +90,8 @@ def check_submit(
         if need.counts_bytes:
             need.size += spec_size(spec)
     refused = _check_wanted(ctx, tables, list(wanted.values()))
+    if may_exceed_quota and refused is not None and refused.reason is Reason.QUOTA_EXCEEDED:
+        return fresh
     return fresh if refused is None else refused
 
 

@@ -319,7 +319,8 @@ def kept_child(tables: FlowTables, serial: int) -> Workflow | None:
 def put_back(ctx: Context, tables: FlowTables, task: Task) -> None:
     """Return a task that its node counts in `asks` to its queue, with its id and its journal."""
     tasks = tables.tasks
-    readmit(ctx, tasks, tasks.tasks.edit(task.serial))
+    if task.serial not in tasks.family.controls.exits:
+        readmit(ctx, tasks, tasks.tasks.edit(task.serial))
 
 
 def reopen_child(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:

@@ -203,7 +203,8 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
 
 
 def wake_schedule(tables: FlowTables, workflow: Workflow) -> None:
-    """Wake the schedule that waits for a finished workflow, once its handlers have finished too."""
+    """Wake the schedule or cleanup that waits for a workflow and its handlers to finish."""
+    tables.tasks.family.controls.review(workflow.serial)
     if workflow.serial in tables.tasks.schedules.awaited and not has_pending_handlers(workflow):
         tables.tasks.schedules.run_ended(workflow.serial)
 

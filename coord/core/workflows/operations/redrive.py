@@ -229,6 +229,8 @@ class Survey:
         for serial in serials:
             task, child = kept_task(tables, serial), kept_child(tables, serial)
             if task is not None:
+                if task.state is not COMPLETED and serial in tables.tasks.family.controls.exits:
+                    return Obstacle.CLEANED_UP, spec.name
                 self.count += task.state is not COMPLETED
             elif child is None:
                 return Obstacle.PURGED, spec.name

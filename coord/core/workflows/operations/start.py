@@ -14,6 +14,7 @@ from coord.core.base.bounds import (
     check_duration,
     check_range,
     check_utf8_size,
+    invalid,
     validate_name,
 )
 from coord.core.base.context import Context
@@ -27,8 +28,10 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.commands.shared import CLEANUP_TRIM
 from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
+from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, Kind, Origin
 from coord.core.tasks.queues.quota import check_room
@@ -108,6 +111,8 @@ def _validate(command: StartWorkflow, level: int) -> Rejected | None:
 
 def _validate_parent(workflow_id: str, parent: Parent) -> Rejected | None:
     """The id of a called workflow is a part of the name of a signal."""
+    if parent.cleanup:
+        return invalid("parent.cleanup", "a cleanup must be a task, which can call the workflow")
     most = LIMITS.max_name_bytes - (len(WORKFLOW_SIGNAL) if parent.called else 0)
     return (
         validate_name("task_id", parent.task_id)
@@ -173,6 +178,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     if origin.link is not None:
         workflow.kept = True
         tables.tasks.family.add(workflow.serial, replace(origin.link, is_workflow=True))
+        mark_active(tables.tasks, workflow.serial)
     return WorkflowStarted(name[1], False, workflow.serial)
 
 
@@ -244,7 +250,7 @@ START: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.start_digest,
-    trims=legacy.START_TRIMS,
+    trims=(*legacy.START_TRIMS, CLEANUP_TRIM),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (START,)

@@ -14,6 +14,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.base.values import Read
+from coord.core.children.controls import PauseTask
 from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
@@ -45,7 +46,9 @@ from coord.core.tasks.commands.reports import (
     ReleaseTasks,
 )
 from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks, TaskChanged
+from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.flows import CommittedAck
+from coord.core.tasks.holding import paused_by
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.lifecycle.hedges import is_hedged
@@ -86,6 +89,7 @@ class TaskKind(Kind):
     SET_QUEUE = 20
     DELETE_QUEUE = 21
     MATCH_TASKS = 23
+    PAUSE_TASK = 24
     SET_TASK_PRIORITY = 89
     SET_NAMESPACE_QUOTA = 130
 
@@ -397,13 +401,15 @@ def _outcomes(response: Any) -> ReplyBuilder:
 
 
 def _renewed(command: HeartbeatTasks, reply: ItemOutcomes, lookup: Lookup) -> Message:
-    """Say of each lease that was renewed whether the workflow of its task is being stopped."""
+    """Say of each lease that was renewed whether its task is paused or its workflow is stopping."""
     answer: Any = _renewals(command, reply, lookup)
     for item, result in zip(command.items, answer.results, strict=True):
         task = lookup.claimed_task(item.task_id, item.fencing_token)
         grace = None if task is None else grace_of(lookup.state, task)
         if grace is not None:
             result.grace_ms, result.ending_reason = grace
+        if task is not None and paused_by(lookup.state.task_tables, task.serial):
+            result.paused = True
     message: Message = answer
     return message
 
@@ -476,6 +482,7 @@ ROWS: Final = (
         K.RELEASE_TASKS, ReleaseTasks, _release, _outcomes(task_pb2.ReleaseResponse), counted=_ITEMS
     ),
     row_of(K.SET_TASK_PRIORITY, SetTaskPriority, reply=TaskChanged, level=PRIORITY_LEVEL),
+    row_of(K.PAUSE_TASK, PauseTask, reply=TaskChanged, level=CONTROLS_LEVEL),
     row_of(K.CANCEL_TASK, CancelTask, reply=TaskChanged),
     row_of(K.RETRY_TASK, RetryTask, reply=TaskChanged),
     row_of(K.REDRIVE_QUEUE, RedriveQueue, _redrive, reply=Redriven),

@@ -38,4 +38,5 @@ def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None
     """Return the parent that a request names, if any."""
     if not m.HasField("parent"):
         return None
-    return Parent(m.parent.task_id, m.parent.fencing_token, m.parent.called, m.parent.hedged)
+    one = m.parent
+    return Parent(one.task_id, one.fencing_token, one.called, one.hedged, one.cleanup)

@@ -55,6 +55,7 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         cached_from=info.cached_from,
         not_cached=info.not_cached,
         stop_error=info.stop_error,
+        paused_by=info.paused_by,
         merged_into=info.merged_into,
         parked=info.parked,
         release=info.release,

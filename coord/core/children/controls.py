@@ -1,0 +1,102 @@
+"""The command that pauses and resumes a run, and the job that releases held tasks.
+
+The job looks at the present state, so its delay does not matter. See `coord.core.tasks.controls`
+for the rows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.common.records import dataclass
+from coord.core.base.access import Access
+from coord.core.base.bounds import validate_name
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
+from coord.core.children.state import ChildTables
+from coord.core.domain import CommandSpec
+from coord.core.tasks.commands.shared import SUBMITS, settle_named
+from coord.core.tasks.commands.submit import TaskChanged
+from coord.core.tasks.errors import task_finished, task_not_found
+from coord.core.tasks.holding import holding_pause, set_paused
+from coord.core.tasks.labels import EXIT_LABEL
+from coord.core.tasks.states import READY, TaskState
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import relabel, requeue
+
+
+@dataclass(slots=True)
+class PauseTask:
+    """See coord.v1.PauseTaskRequest."""
+
+    task_id: str
+    resume: bool = False
+
+
+def _pause(ctx: Context, tables: ChildTables, command: PauseTask) -> Rejected | TaskChanged:
+    """Ready descendants leave their queues only when a claim reaches them."""
+    tasks, task = tables.tasks, tables.tasks.task_here(ctx, command.task_id)
+    if task is None:
+        return task_not_found(command.task_id)
+    if task.finished and not command.resume:
+        return task_finished(task)
+    if command.resume == (task.serial in tables.family.controls.pauses):
+        set_paused(ctx, tasks, task.serial, paused=not command.resume)
+        ctx.next_revision()
+        if task.serial in tables.family.controls.held.rows:
+            _release(ctx, tasks, task.serial)
+        elif task.state is READY and holding_pause(tasks, task):
+            requeue(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(task.serial), 0)
+    return TaskChanged(int(task.state), ctx.revision)
+
+
+PAUSE_TASK: Final = CommandSpec(
+    PauseTask,
+    _pause,
+    access=Access(
+        "coord.v1.Tasks/Pause",
+        SUBMITS,
+        lambda command: command.task_id + (" (resume)" if command.resume else ""),
+        audited=lambda command: True,
+    ),
+    validate=lambda command, level: validate_name("task_id", command.task_id),
+    settle=lambda ctx, tables, command: settle_named(ctx, tables.tasks, command),
+)
+
+
+def review(ctx: Context, tables: ChildTables, serial: int) -> None:
+    """Do one step for a task or workflow that is due. It stays due if there may be more."""
+    tasks, controls = tables.tasks, tables.family.controls
+    if serial not in controls.pauses and (held := controls.held.newest(serial)):
+        _release(ctx, tasks, held)
+        controls.review(serial)
+    elif tables.is_active(serial):
+        return
+    elif serial in controls.exits and (cleanup := controls.pending.newest(serial)):
+        _start_cleanup(ctx, tasks, cleanup, serial)
+        controls.review(serial)
+    else:
+        if serial in controls.exits and serial not in tasks.tasks:
+            controls.exits.remove(serial)
+        if caller := controls.active.rows.get(serial):
+            controls.active.discard(serial)
+            controls.review(caller)
+
+
+def _release(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """Return a held task to its queue, unless another pause holds it."""
+    task = tables.tasks.edit(serial)
+    requeue(ctx, tables, tables.queues.edit(task.queue), task, 0)
+
+
+def _start_cleanup(ctx: Context, tables: TaskTables, serial: int, run: int) -> None:
+    """A started cleanup is an active descendant of its run, so the next one waits for it."""
+    controls = tables.family.controls
+    controls.pending.discard(serial)
+    if serial not in tables.tasks:
+        return
+    task, state = tables.tasks.edit(serial), TaskState(controls.exits[run])
+    if not task.finished:
+        relabel(ctx, tables, task, {**dict(task.labels), EXIT_LABEL: state.name.lower()})
+        total_ms = task.options.total_timeout_ms
+        task.dies_at_ms = ctx.now_ms + total_ms if total_ms else 0
+        requeue(ctx, tables, tables.queues.edit(task.queue), task, task.options.delay_ms)

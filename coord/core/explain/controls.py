@@ -1,0 +1,46 @@
+"""What `explain` says about pauses and cleanups."""
+
+from __future__ import annotations
+
+from coord.core.base.sentences import counted
+from coord.core.explain.relatives import Relatives
+from coord.core.tasks.queries import TaskInfo
+from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.states import CLAIMED
+from coord.core.tasks.tables import TaskTables
+
+
+def pause_of(info: TaskInfo) -> list[tuple[str, str]]:
+    if not info.paused_by:
+        return []
+    who = "it" if info.paused_by == info.task_id else f"its ancestor {info.paused_by}"
+    said = f"{who} is paused until `coord task resume {info.paused_by}`"
+    if info.state is CLAIMED:
+        said += ", and stops after its running steps (at its next wait on workers before 0.7.0)"
+    return [("PAUSED", said)]
+
+
+def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tuple[str, str]]:
+    """Describe a task that is a pending cleanup, or that has pending or failed ones."""
+    pending, found = tables.family.controls.pending, []
+    if (run := pending.rows.get(task.serial)) and not task.finished:
+        found.append(("CLEANUP", f"it is a cleanup, which waits {_until(tables, run)}"))
+    if count := pending.count(task.serial):
+        said = f"it has {counted(count, 'cleanup')} pending {_until(tables, task.serial)}"
+        found.append(("CLEANUP_PENDING", said))
+    for child in relatives.children:
+        if child.cleanup and child.state == "dead":
+            said = f"its cleanup {child.id} has failed: retry it with `coord task retry {child.id}`"
+            found.append(("CLEANUP_FAILED", said))
+    return found
+
+
+def _until(tables: TaskTables, run: int) -> str:
+    controls, name = tables.family.controls, task_id_of(run)
+    if run in controls.exits:
+        if controls.active.newest(run):
+            return f"until the descendants and later cleanups of {name} have ended"
+        return f"until the work of {name} has stopped"
+    if tables.tasks[run].finished:
+        return f"until {name} completes after a retry, is cancelled or is purged"
+    return f"until {name} completes or is cancelled"

@@ -1,0 +1,97 @@
+"""The rows behind pauses and cleanups. Both *hold* a task: it is SUSPENDED instead of READY.
+
+A pause holds a run and its descendants. A cleanup is a child that is held until its run has exited
+and has no *active* descendant: one that is unfinished or stopping, or has an active one itself.
+
+The methods here change only these tables, so they can be called in the middle of a transition.
+`coord.core.children.controls` does what is `due`."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row, Table
+
+CONTROLS_LEVEL: Final = 12
+
+
+class Relation:
+    """A table from serials to the serials of their owners, with an index by owner."""
+
+    __slots__ = ("index", "rows")
+
+    def __init__(self, name: str, place: int) -> None:
+        self.rows: Table[int, int] = Table(name, _encode, _decode, place=place)
+        self.index: SortedKeys[tuple[int, int]] = SortedKeys()
+
+    def add(self, serial: int, owner: int) -> None:
+        self.rows.insert(serial, owner)
+        self.index.add((owner, serial))
+
+    def discard(self, serial: int) -> None:
+        if serial in self.rows:
+            self.index.remove((self.rows.remove(serial), serial))
+
+    def newest(self, owner: int) -> int:
+        """Return the highest serial of an owner, or 0."""
+        found = self.index.between((owner, 0), (owner + 1, 0), (True, False), True)
+        return next(iter(found), (0, 0))[1]
+
+    def count(self, owner: int) -> int:
+        return self.index.rank((owner + 1, 0)) - self.index.rank((owner, 0))
+
+
+class Controls:
+    """Rows about cleanups can outlive their runs, which may be purged first."""
+
+    __slots__ = ("active", "due", "exits", "held", "pauses", "pending")
+
+    def __init__(self) -> None:
+        self.pauses: Table[int, bool] = Table("paused_runs", _encode, _decode, place=640)
+        self.held = Relation("held_tasks", 641)  # by the paused run
+        self.pending = Relation("pending_cleanups", 642)  # by their run
+        self.active = Relation("active_descendants", 643)  # by their caller
+        # The state in which a run has exited. It can no longer be retried.
+        self.exits: Table[int, int] = Table("exited_runs", _encode, _decode, place=644)
+        self.due: Table[int, bool] = Table("controls_due", _encode, _decode, place=645)
+
+    def tables(self) -> list[Table[Any, Any]]:
+        return [self.pauses, *[one.rows for one in self.relations()], self.exits, self.due]
+
+    def relations(self) -> tuple[Relation, ...]:
+        return self.held, self.pending, self.active
+
+    def has_cleanups(self, serial: int) -> bool:
+        """Return whether a run has a cleanup that has not started."""
+        return self.pending.rows.size > 0 and self.pending.newest(serial) > 0
+
+    def is_awaited(self, serial: int) -> bool:
+        """Return whether a cleanup waits for the work of a task or workflow."""
+        return self.has_cleanups(serial) or serial in self.active.rows
+
+    def exit(self, serial: int, state: int) -> None:
+        """Let the cleanups of a run start once its work has stopped."""
+        if self.has_cleanups(serial) and serial not in self.exits:
+            self.exits.insert(serial, state)
+        self.review(serial)
+
+    def review(self, serial: int) -> None:
+        """Make a task or workflow due, if any row depends on it."""
+        matters = serial in self.exits or serial in self.active.rows or self.held.newest(serial)
+        if matters and serial not in self.due:
+            self.due.insert(serial, True)
+
+    @property
+    def in_use(self) -> bool:
+        """False if the end of a task or workflow can change none of these rows."""
+        cleanups = self.pending.rows.size or self.active.rows.size or self.exits.size
+        return bool(cleanups or self.pauses.size or self.held.rows.size)
+
+
+def _encode(serial: int, value: Any) -> Row:
+    return (serial, value)
+
+
+def _decode(row: GivenRow) -> tuple[int, Any]:
+    return row[0], row[1]

@@ -1,0 +1,76 @@
+"""How pauses and cleanups affect a task through its ancestors: see `coord.core.tasks.controls`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.request import EventKind
+from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.tables import TaskTables
+
+_MAX_ANCESTORS: Final = 64  # a workflow between two tasks counts as one
+
+
+def _owner_of(tables: TaskTables, serial: int, *, or_submitter: bool) -> int:
+    """Return the outermost workflow around a task, or else the task that has called it, or 0."""
+    task, link = tables.tasks.get(serial), tables.family.links.get(serial)
+    if task is not None and task.flow is not None:
+        return tables.flows.outermost(task)
+    return link.parent if link is not None and (or_submitter or link.called or link.cleanup) else 0
+
+
+def paused_by(tables: TaskTables, serial: int) -> int:
+    """Return the task itself if it is paused, or else its nearest paused ancestor, or 0."""
+    pauses = tables.family.controls.pauses
+    for _ in range(_MAX_ANCESTORS + 1 if pauses.size else 0):
+        if not serial or serial in pauses:
+            return serial
+        serial = _owner_of(tables, serial, or_submitter=True)
+    return 0
+
+
+def holding_pause(tables: TaskTables, task: Task) -> int:
+    """Return the paused run that keeps a task from workers, or 0. A gang must start as a whole, so
+    its tasks are held only after their first claim."""
+    demands = None if task.needs is None else task.needs.demands
+    is_new_gang = demands is not None and demands.gang and not task.token
+    return 0 if is_new_gang else paused_by(tables, task.serial)
+
+
+def set_paused(ctx: Context, tables: TaskTables, serial: int, *, paused: bool) -> None:
+    """Begin or end the pause of a run, and have running attempts notified."""
+    controls = tables.family.controls
+    if paused == (serial in controls.pauses):
+        return
+    if paused:
+        controls.pauses.insert(serial, True)
+    else:
+        controls.pauses.remove(serial)
+        controls.review(serial)
+    ctx.emit(EventKind.TASK_PAUSE_CHANGED, task_id_of(serial))
+
+
+def mark_active(tables: TaskTables, serial: int) -> None:
+    """Make the cleanups of its callers wait for a task or workflow, if they have any."""
+    controls, path, awaited = tables.family.controls, [], 0
+    for _ in range(_MAX_ANCESTORS if controls.pending.rows.size else 0):
+        owner = _owner_of(tables, serial, or_submitter=False)
+        if not owner or serial in controls.active.rows or serial in controls.pending.rows:
+            break
+        path.append((serial, owner))
+        serial, awaited = owner, len(path) if controls.is_awaited(owner) else awaited
+    for serial, owner in path[:awaited]:
+        controls.active.add(serial, owner)
+
+
+def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> None:
+    """Record that a task has finished. A dead one `exits` only when it is cancelled or purged."""
+    controls = tables.family.controls
+    if not controls.in_use:
+        return
+    controls.held.discard(task.serial)
+    controls.review(task.serial)
+    if exits:
+        set_paused(ctx, tables, task.serial, paused=False)
+        controls.exit(task.serial, int(task.state))
