@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import Any, NoReturn
 
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.base.services import Observation
 from agentnode.base.work.activity import current_work
@@ -21,8 +24,9 @@ from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
 from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.execution.dry_run import DryRun
-from agentnode.replay.execution.scope import current_step
+from agentnode.replay.execution.scope import current_step as current_step  # noqa: PLC0414
 from agentnode.replay.journal.call import Kind
+from agentnode.replay.journal.history import aside_key
 from agentnode.replay.journal.inputs.capture import Describe as Describe  # noqa: PLC0414
 from agentnode.replay.journal.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.journal.lease_paths import moved as moved  # noqa: PLC0414
@@ -31,9 +35,11 @@ from agentnode.replay.strict.data import Reader, UnusableError
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
 from agentnode.replay.strict.run import StrictRun
+from agentnode.replay.strict.state_changes import Snapshot as Snapshot  # noqa: PLC0414
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
+from coord.client.journal_types import ASIDE_KEY
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -86,6 +92,50 @@ def data_digest(ctx: BaseContext, value: object) -> str:
         return Reader(ctx._run._identities.application).read({"value": value}).digest
     except UnusableError as error:
         return str(error)
+
+
+def snapshot_of(ctx: BaseContext, value: object) -> Snapshot:
+    """Return a snapshot of the same data."""
+    assert isinstance(ctx._run, StrictRun)
+    return Snapshot(value, ctx._run._identities.application, is_trusted=not is_from_file(ctx))
+
+
+def asides_about(ctx: BaseContext, subject: str) -> list[Any]:
+    """Return what earlier executions have passed to `write_aside`, oldest first."""
+    asides, start = ctx._run.history.asides, f"{ASIDE_KEY}{subject}: "
+    return [json.loads(one.outcome) for key, one in asides.items() if key.startswith(start)]
+
+
+def write_aside(ctx: BaseContext, subject: str, content: object) -> asyncio.Future[bool]:
+    """Append JSON that is not a call's outcome to the journal. A failed write ends the attempt."""
+    run, succeeded = ctx._run, asyncio.Future[bool]()
+
+    def written(result: object) -> None:
+        succeeded.set_result(not isinstance(result, Exception))
+        if isinstance(result, Exception):
+            with suppress(Exception):
+                run.break_with(result)
+
+    key = aside_key(subject, f"entry {run.journal.writes}", run.held.claim.fencing_token)
+    item = JournalWrite(JournalState.STEP, key, json.dumps(content).encode())
+    run.journal.submit([item], written)
+    return succeeded
+
+
+async def settled(ctx: BaseContext) -> None:
+    """Return when the handler has reacted to every call that has ended."""
+    await ctx._run.journal.drained()
+    await ctx._run.order.drained()
+
+
+def is_recording(ctx: BaseContext) -> bool:
+    """See `Run.is_recording`."""
+    return ctx._run.is_recording
+
+
+def has_level(ctx: BaseContext, level: int) -> bool:
+    """Return whether the cluster has a feature level. A direct call of the handler needs none."""
+    return ctx._held.claim.feature_level >= level or ctx._held.claim.task_id == "local"
 
 
 def note_framework(ctx: BaseContext, *packages: str) -> None:

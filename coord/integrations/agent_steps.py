@@ -101,6 +101,10 @@ class AgentSteps:
         label = _label(name, call_id)
         return f"{label}#{self._counts[label] + 1}@{self._run_id}"
 
+    def owns(self, key: str) -> bool:
+        """Return whether a key belongs to this run."""
+        return key.endswith(f"@{self._run_id}")
+
     def will_replay(self, name: str) -> bool:
         """Return whether a recorded operation of this name, with any call ID, is still to come."""
         own = _label(name, "")

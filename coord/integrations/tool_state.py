@@ -1,30 +1,48 @@
-"""Detects tools that change their run's state, which a replayed tool call does not do."""
+"""Tool calls as steps, which can change their run's state but cannot suspend it."""
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 import pydantic
 
-from agentnode import AsyncTaskContext
+from agentnode import AsyncTaskContext, InsideStepError
 from agentnode.handler.adapters import data_digest, doubt, is_strict
+from coord.integrations.agent_steps import AgentSteps
+from coord.integrations.recorded_state import Body, RecordedState
 
 _DEPTH: Final = 3
 _MAX_ITEMS: Final = 16
 
 
 async def call_tool(
-    ctx: AsyncTaskContext, name: str, state: object, call: Callable[[], Awaitable[Any]]
+    steps: AgentSteps, key: str, name: str, state: object, call: Body, step: Callable[[Body], Any]
 ) -> Any:
-    """Call a tool, and report a change of `state` meanwhile. That stops a strict run, in which a
-    tool that raises is checked too, because the model may continue after its error."""
-    if is_strict(ctx):
-        with unchanged(ctx, state, f"tool {name!r}"):
-            return await call()
+    """Make a tool call with `step`. A strict run records its changes to `state`; others warn."""
+    if is_strict(steps.ctx) and state is not None:
+        return await RecordedState.of(steps, state).step(key, name, call, step)
+    return await step(partial(_warn_of_change, steps.ctx, name, state, call))
+
+
+@contextmanager
+def explaining_waits(how_to_ask: str) -> Iterator[None]:
+    """Add a framework's own remedies to the error of a tool or node that tries to suspend."""
+    try:
+        yield
+    except InsideStepError as error:
+        error.args = (
+            f"{error}. Tools and nodes run inside a step. To ask a person, {how_to_ask}. To hold a"
+            " lock, use `async with current_context().client.locks.lock(name):`",
+        )
+        raise
+
+
+async def _warn_of_change(ctx: AsyncTaskContext, name: str, state: object, call: Body) -> Any:
     before = _sample(state, _DEPTH)
     result = await call()
     if _sample(state, _DEPTH) != before:
@@ -38,8 +56,8 @@ async def call_tool(
 
 
 @contextmanager
-def unchanged(ctx: AsyncTaskContext, state: object, what: str) -> Iterator[None]:
-    """Stop a strict run if the data of `state` changes in a block that a replay skips."""
+def unchanged(ctx: AsyncTaskContext, state: object) -> Iterator[None]:
+    """Stop a strict run if a graph changes its context, which its checkpoints do not include."""
     if state is None or not is_strict(ctx):
         yield
         return
@@ -50,9 +68,9 @@ def unchanged(ctx: AsyncTaskContext, state: object, what: str) -> Iterator[None]
             doubt(
                 ctx,
                 "tool state",
-                f"the run's context or deps changed while {what} ran. A replay does not run it, so"
-                " the change would be lost. Return the new value instead, or keep state that does"
-                " not belong to the run in a global variable",
+                "the run's context changed while the graph ran. Checkpoints do not include it, so a"
+                " restart would lose the change. Add that field to the graph's state, and return"
+                " its new value from the node",
             )
 
     try:

@@ -67,13 +67,13 @@ def subclass(name: str, bases: tuple[type, ...], members: dict[str, Any]) -> Any
     return type(name, (_Inert, *bases), members)
 
 
-def store(error: BaseException, name: str, value: object) -> None:
+def store(target: object, name: str, value: object) -> None:
     """Set an attribute, bypassing properties."""
-    slot = next((vars(one)[name] for one in type(error).__mro__ if name in vars(one)), None)
+    slot = next((vars(one)[name] for one in type(target).__mro__ if name in vars(one)), None)
     if isinstance(slot, GetSetDescriptorType | MemberDescriptorType):
-        slot.__set__(error, value)
+        slot.__set__(target, value)
     else:
-        vars(error)[name] = value
+        vars(target)[name] = value
 
 
 def member(kind: type[Enum], value: Any) -> Enum:

@@ -48,15 +48,16 @@ class Application:
             self._classes[kind] = "<" in kind.__qualname__ and not self.is_outside(kind)
         return self._classes[kind]
 
-    def is_outside(self, wanted: object) -> bool:
-        """Return whether an object is outside the run: a global variable, or a variable that the
+    def is_outside(self, *wanted: object) -> bool:
+        """Return whether any object is outside the run: a global variable, or a variable that the
         handler captures, leads to it through dictionaries and the application's own objects."""
-        if any(one is wanted for one in tuple(_found_outside)):
+        ids = set(map(id, wanted))
+        if any(id(one) in ids for one in tuple(_found_outside)):
             return True
         todo, seen = deque([self.handler, *self._namespaces()]), dict[int, object]()
         while todo:
-            if (one := todo.popleft()) is wanted:
-                _found_outside.append(wanted)
+            if id(one := todo.popleft()) in ids:
+                _found_outside.append(one)
                 return True
             if type(one) not in _LEAVES and id(one) not in seen:
                 seen[id(one)] = one

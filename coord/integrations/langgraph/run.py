@@ -11,15 +11,15 @@ import copy
 import json
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from langchain_core.messages import AIMessage, BaseMessage
 from langchain_core.runnables.config import merge_configs
 from langgraph.errors import is_invalid_resume
-from langgraph.types import Command
+from langgraph.types import Command, StreamMode
 
 from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
@@ -48,7 +48,7 @@ from coord.integrations.langgraph.prompts import PromptRecorder
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.langgraph.serializer import DeclaredSerializer
 from coord.integrations.langgraph.usage import UsageRecorder
-from coord.integrations.tool_state import unchanged
+from coord.integrations.tool_state import explaining_waits, unchanged
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _RUN: Final = "coord_run"  # in the metadata of each checkpoint
@@ -84,6 +84,7 @@ async def run_graph(
     accept: Callable[[Any, Any], bool] | None = None,
     timeout_ms: Duration | None = None,
     stream: bool = True,
+    stream_mode: str | Sequence[str] = (),
 ) -> Any:
     """Run a compiled graph to its end in this task, and return its output.
 
@@ -99,12 +100,18 @@ async def run_graph(
 
     The text of the models' answers and each interrupt go to `ctx.emit`, unless `stream` is false.
     Their token usage is charged to `budget`, and their rate-limit errors raise `Overloaded`.
+
+    `stream_mode` replaces `graph.astream`. The events of these modes go to `ctx.emit` too, as
+    `{"type": MODE, "ns": SUBGRAPH_PATH, "data": JSON}`.
     """
     if not isinstance(ctx, AsyncTaskContext):
         raise PermanentError(
             "run_graph needs the context of an async handler as its first argument"
         )
     graph, code = _checked(graph), fingerprint_of(graph, source_of(ctx))
+    modes = [stream_mode] if isinstance(stream_mode, str) else list(stream_mode)
+    if not set(modes) <= set(known_modes := get_args(StreamMode)):
+        raise PermanentError(f"stream_mode must be among {known_modes}, not {stream_mode!r}")
     given = dict((config or {}).get("configurable") or {})
     if given.get("checkpoint_id"):
         raise PermanentError(
@@ -132,7 +139,9 @@ async def run_graph(
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
     if records_inputs(ctx):
         config = merge_configs(config, {"callbacks": [PromptRecorder(ctx)]})
-    run = _Run(ctx, graph, input, config, context, stream, run_id, start, code, named is None)
+    run = _Run(
+        ctx, graph, input, config, context, stream, modes, run_id, start, code, named is None
+    )
     may_park_later(ctx, run.why_undecided)
     answers: dict[str, Any] = {}
     while True:
@@ -197,6 +206,7 @@ class _Run:
     config: Any
     context: Any
     stream: bool | Audience
+    modes: list[str]
     id: str
     start: str
     code: Fingerprint
@@ -219,7 +229,7 @@ class _Run:
         return await replace(self, graph=guard_files(self.ctx, self.graph, self.id))._turn(answers)
 
     async def _turn(self, answers: dict[str, Any]) -> dict[str, Any]:
-        with rate_limits(), unchanged(self.ctx, self.context, "the graph"):
+        with rate_limits(), unchanged(self.ctx, self.context), explaining_waits("call interrupt()"):
             if not await self._has_begun():
                 output, interrupts = await self._invoke(self.input)
             elif answers and self.asking_code != self.code and parks_on_change(self.ctx):
@@ -360,15 +370,23 @@ class _Run:
     async def _invoke(self, given: Any) -> tuple[Any, dict[str, Any]]:
         """Run the graph until it stops. Return its output, and its interrupts by ID."""
         output, interrupts = None, {}
+        needed = ["values", "updates", *(["messages"] if self.stream else [])]
         async for namespace, mode, data in self.graph.astream(
             given,
             merge_configs(self.config, {"metadata": {_RUN: self.id}}),
             context=self.context,
-            stream_mode=["values", "updates", *(["messages"] if self.stream else [])],
+            stream_mode=sorted({*needed, *self.modes}),
             output_keys=self.graph.output_channels,
             subgraphs=True,
             durability="sync",
         ):
+            if mode in self.modes:
+                try:
+                    self.ctx.emit({"type": mode, "ns": namespace, "data": as_json(data)})
+                except ValueError:
+                    self.ctx.emit({"type": mode, "ns": namespace, "omitted": True})
+            if mode not in needed:
+                continue
             if isinstance(self.stream, Audience):
                 self.stream.show(namespace, mode, data)
             elif mode == "messages":

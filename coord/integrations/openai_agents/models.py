@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import inspect
+from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any, Final
 
 from agents import Model, ModelBehaviorError, ModelProvider, ModelResponse, ModelSettings, Usage
 from agents.usage import deserialize_usage, serialize_usage
-from openai.types.responses import Response
+from openai import BaseModel
+from openai.types.responses import Response, ResponseStreamEvent
 
 from agentnode import Overloaded
-from agentnode.handler.adapters import only_calls_model
+from agentnode.handler.adapters import only_calls_model, park
 from coord.common import clock
 from coord.integrations.model_calls.errors import OVERLOAD_CODES, headers_of
 from coord.integrations.model_calls.watching import Role, Watch
@@ -20,6 +23,10 @@ from coord.integrations.openai_agents.run import Run, current_run, note_request_
 _RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
 _REASONING: Final = ("response.reasoning_summary_text.delta", "response.reasoning_text.delta")
 _FAILURES: Final = ("response.failed", "response.incomplete", "response.error", "error")
+
+
+class _Stream(BaseModel):
+    events: list[ResponseStreamEvent]
 
 
 class JournaledProvider(ModelProvider):
@@ -48,8 +55,17 @@ class JournaledModel(Model):
         return getattr(object.__getattribute__(self, "_inner"), name)
 
     def stream_response(self, *args: Any, **kwargs: Any) -> Any:
-        """Only an agent that runs as a tool is streamed by the SDK, inside that tool's step."""
-        return self._inner.stream_response(*args, **kwargs)
+        if (run := current_run()) is None:  # the agent runs inside a tool's step
+            return self._inner.stream_response(*args, **kwargs)
+        names = list(inspect.signature(Model.stream_response).parameters)[1:]
+        return self._recorded_events(run, dict(zip(names, args, strict=False)) | kwargs)
+
+    async def _recorded_events(self, run: Run, request: dict[str, Any]) -> AsyncIterator[Any]:
+        record = await self._record(run, request, keeps_events=True)
+        if "events" not in record:
+            await park(run.steps.ctx, "this run began without on_event: add it under ctx.patched")
+        for event in _Stream.construct(events=record["events"]).events:
+            yield event
 
     async def get_response(self, **request: Any) -> Any:
         run = current_run()
@@ -59,12 +75,20 @@ class JournaledModel(Model):
             latency_ms = round((clock.now_s() - began_s) * 1000)
             note_request_in_tool(nested.usage, self._model_name, latency_ms)
             return nested
+        record = await self._record(run, request, keeps_events=False)
+        record.pop("events", None)
+        # Like the client, `construct` accepts the incomplete items of compatible servers.
+        output = Response.construct(output=record["output"]).output
+        usage = deserialize_usage(record["usage"])
+        return ModelResponse(**{**record, "output": output, "usage": usage})
 
+    async def _record(self, run: Run, request: dict[str, Any], *, keeps_events: bool) -> Any:
         async def call() -> dict[str, Any]:
+            kept: list[Any] | None = [] if keeps_events else None
             only_calls_model(run.steps.ctx)
             with Watch(run.steps.ctx, Role.ADAPTER, run.budget, self._model_name) as watch:
                 try:
-                    response = await self._request(run, request, watch)
+                    response = await self._request(run, request, watch, kept)
                 except Exception as error:
                     _keep_retry_headers(error)
                     raise
@@ -76,18 +100,18 @@ class JournaledModel(Model):
                 "response_id": response.response_id,
                 "request_id": response.request_id,
                 "raw_usage": response.raw_usage,
+                **({"events": kept} if keeps_events else {}),
             }
 
         key = run.steps.next_key("model")
-        record = await run.step(key, call, lambda: model_input(self._inner, request))
-        # Like the client, `construct` accepts the incomplete items of compatible servers.
-        output = Response.construct(output=record["output"]).output
-        usage = deserialize_usage(record["usage"])
-        return ModelResponse(**{**record, "output": output, "usage": usage})
+        return await run.step(key, call, lambda: model_input(self._inner, request))
 
-    async def _request(self, run: Run, request: dict[str, Any], watch: Watch) -> Any:
+    async def _request(
+        self, run: Run, request: dict[str, Any], watch: Watch, kept: list[Any] | None
+    ) -> Any:
         schema, settings = request["output_schema"], request["model_settings"]
-        if not run.stream or not (schema is None or schema.is_plain_text()):
+        emits = run.stream and (schema is None or schema.is_plain_text())
+        if not emits and kept is None:
             return await self._inner.get_response(**request)
         if run.budget is not None and settings.include_usage is None:
             settings = settings.resolve(ModelSettings(include_usage=True))
@@ -95,9 +119,11 @@ class JournaledModel(Model):
         stream = self._inner.stream_response(**{**request, "model_settings": settings})
         async with aclosing(stream) as events:
             async for event in events:
-                if event.type == "response.output_text.delta":
+                if kept is not None:
+                    kept.append(event.to_dict(mode="json", warnings=False))
+                if emits and event.type == "response.output_text.delta":
                     run.steps.emit(event.delta)
-                elif event.type in _REASONING:
+                elif emits and event.type in _REASONING:
                     run.steps.emit_reasoning(event.delta)
                 elif event.type == "response.output_item.done":
                     items.append(event.item)

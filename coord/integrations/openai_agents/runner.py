@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import copy
 import dataclasses
+import inspect
 import re
 from abc import ABC, abstractmethod
+from collections.abc import Callable
+from contextlib import aclosing
 from datetime import timedelta
 from typing import Any, Final
 
@@ -30,6 +33,7 @@ from coord.integrations.openai_agents.models import JournaledModel, JournaledPro
 from coord.integrations.openai_agents.run import Run, running
 from coord.integrations.openai_agents.session import CoordSession
 from coord.integrations.openai_agents.tools import journaled_tool
+from coord.integrations.recorded_state import RecordedState
 from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _ORIGINAL: Final = "_coord_original"
@@ -51,6 +55,7 @@ async def run_agent(
     session: CoordSession | None = None,
     budget: Budgets = None,
     stream: bool = False,
+    on_event: Callable[[Any], object] | None = None,
     on_approval: approvals.Ask | None = None,
     approval_timeout_ms: int | timedelta | None = None,
     run_config: RunConfig | dict[str, Any] | None = None,
@@ -64,6 +69,9 @@ async def run_agent(
     `budget` names the budget that the tokens of each call are charged to, or maps several names to
     prices. With `stream`, the model's text goes to `ctx.emit` as it arrives.
 
+    With `on_event`, this replaces `Runner.run_streamed`. The function gets each of its
+    `stream_events()` once the model call is recorded, and gets them again in every replay.
+
     A tool call that needs an approval suspends the task. `on_approval` gets an `ApprovalRequest`,
     and should pass it on to a person. After `approval_timeout_ms`, the call is rejected.
     """
@@ -72,7 +80,9 @@ async def run_agent(
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
     config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
     _check_arguments(agent, input, session, config)
-    steps = await _begin(ctx, agent, input, session, config, options)
+    context = options.get("context")
+    context = context.context if isinstance(context, RunContextWrapper) else context
+    steps = await _begin(ctx, agent, input, session, config, options | {"context": context})
     run = Run(steps, check_budgets(budget), stream)
     durable = _JournaledAgents(run.steps, stream if isinstance(stream, Audience) else None).of(
         agent
@@ -84,15 +94,16 @@ async def run_agent(
     )
     try:
         with running(run), rate_limits():
-            result = await Runner.run(durable, input, **options)
-            options.pop("context", None)  # the state has it, with the decisions
-            while result.interruptions:
-                state = result.to_state()
-                await approvals.decide(
-                    run, state, result.interruptions, on_approval, approval_timeout_ms
-                )
-                result = await Runner.run(durable, state, **options)
-            return result
+            async with RecordedState.of(steps, context).agent_run(steps):
+                result = await _run(durable, input, options, on_event)
+                options.pop("context", None)  # the state has it, with the decisions
+                while result.interruptions:
+                    state = result.to_state()
+                    await approvals.decide(
+                        run, state, result.interruptions, on_approval, approval_timeout_ms
+                    )
+                    result = await _run(durable, state, options, on_event)
+                return result
     except AgentsException as error:
         if isinstance(cause := unwrapped(error), (CoordError, *FOR_THE_WORKER)):
             raise cause from cause.__cause__
@@ -103,6 +114,21 @@ async def run_agent(
             await config.model_provider.aclose()
 
 
+async def _run(agent: Any, given: Any, options: dict[str, Any], on_event: Any) -> Any:
+    if on_event is None:
+        return await Runner.run(agent, given, **options)
+    result = Runner.run_streamed(agent, given, **options)
+    async with aclosing(result.stream_events()) as events:
+        async for event in events:
+            try:
+                if inspect.isawaitable(handled := on_event(event)):
+                    await handled
+            except BaseException:
+                result.cancel()
+                raise
+    return result
+
+
 async def _begin(
     ctx: AsyncTaskContext,
     agent: Any,
@@ -111,13 +137,13 @@ async def _begin(
     config: RunConfig,
     options: dict[str, Any],
 ) -> AgentSteps:
-    context, settings = options.get("context"), config.model_settings
+    settings = config.model_settings
     return await AgentSteps.begin(
         ctx,
         agent.name,
         given,
         agent.instructions if isinstance(agent.instructions, str) else "",
-        context=context.context if isinstance(context, RunContextWrapper) else context,
+        context=options["context"],
         session=None if session is None else session.session_id,
         conversation_id=options.get("conversation_id"),
         previous_response_id=options.get("previous_response_id"),
@@ -192,7 +218,9 @@ class _JournaledAgents:
             return self.of(handoff)
 
         async def invoke(context: Any, arguments: str) -> Any:
-            return self.of(await handoff.on_invoke_handoff(context, arguments))
+            key = self._steps.next_key(f"handoff:{handoff.tool_name}")
+            with RecordedState.of(self._steps, context.context).callback(key):
+                return self.of(await handoff.on_invoke_handoff(context, arguments))
 
         durable = copy.copy(handoff)
         durable.on_invoke_handoff = invoke

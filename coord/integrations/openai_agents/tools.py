@@ -25,11 +25,15 @@ from coord.integrations.openai_agents import approvals, outputs
 from coord.integrations.openai_agents.errors import passing_errors_on
 from coord.integrations.openai_agents.inputs import tool_input
 from coord.integrations.openai_agents.run import Run, current_run
-from coord.integrations.tool_state import call_tool
+from coord.integrations.tool_state import call_tool, explaining_waits
 
 _LOCAL_TOOLS: Final = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool)
 # The SDK sets this on the context if the output is its own error message, which has no schema.
 _IS_ERROR: Final = "_function_tool_default_failure_handled"
+_HOW_TO_ASK: Final = (
+    "set needs_approval=True on the tool, or end the run there with StopAtTools, wait in the"
+    " handler, and call run_agent again with the answer"
+)
 
 
 def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
@@ -50,12 +54,9 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
             return await tool.on_invoke_tool(context, arguments)
         key = run.steps.next_key(f"tool:{tool.name}", context.tool_call_id)
         call = partial(_call, run, tool, context, arguments)
+        step = partial(run.step, key, describe=partial(tool_input, tool.name, arguments))
         with run.noting_failure():
-            record = await run.step(
-                key,
-                partial(call_tool, run.steps.ctx, tool.name, context.context, call),
-                partial(tool_input, tool.name, arguments),
-            )
+            record = await call_tool(run.steps, key, tool.name, context.context, call, step)
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:
             context.usage.add(deserialize_usage(record["usage"]))
@@ -89,7 +90,7 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
     shared, own = context.usage, Usage()
     context.usage = own
     try:
-        with run.charging_tool(own):
+        with run.charging_tool(own), explaining_waits(_HOW_TO_ASK):
             output = await passing_errors_on(tool).on_invoke_tool(context, arguments)
     finally:
         context.usage = shared

@@ -6,7 +6,7 @@ import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from pydantic_ai import RunContext
 from pydantic_ai.durable_exec import (
@@ -34,10 +34,15 @@ from coord.integrations.model_calls.watching import Role, Watch
 from coord.integrations.pydantic_ai import arguments, delegates, errors, inputs, stamps, threads
 from coord.integrations.pydantic_ai.approvals import Approvals
 from coord.integrations.pydantic_ai.waits import SignalWaiter
-from coord.integrations.tool_state import call_tool
+from coord.integrations.recorded_state import Body, RecordedState
+from coord.integrations.tool_state import call_tool, explaining_waits
 from coord.integrations.usage import Budgets, charge_usage, check_budgets
 
 _EventHandler = Callable[[Any, AsyncIterable[Any]], Awaitable[None]]
+_HOW_TO_ASK: Final = (
+    "raise CallDeferred in the tool, give the agent HandleDeferredToolCalls, and pass"
+    " DeferredToolResults(calls={call_id: answer}) to resolve_external_event"
+)
 
 _run: ContextVar[Approvals | None] = ContextVar("pydantic_ai_run", default=None)
 
@@ -117,7 +122,8 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         token = _run.set(Approvals(steps))
         try:
             with replay_scope():
-                result = await super().wrap_run(ctx, handler=handler)
+                async with RecordedState.of(steps, ctx.deps).agent_run(steps):
+                    result = await super().wrap_run(ctx, handler=handler)
         finally:
             _run.reset(token)
         if is_strict(task):
@@ -214,24 +220,31 @@ class _Backend(JournalCallableOperationBackend[Any]):
         if tool_ctx is not None:
             await approvals.check(tool_ctx, steps.peek_key(name, tool_ctx.tool_call_id or ""))
             body = partial(delegates.record_call, tool_ctx, body, charge)
-            body = partial(call_tool, steps.ctx, tool_ctx.tool_name or name, tool_ctx.deps, body)
 
-        async def run() -> object:
+        async def run(body: Body) -> object:
             nonlocal executed
             executed = True
             try:
                 if is_paid:
                     only_calls_model(steps.ctx)
                     return await _request(steps.ctx, self._budget, cache_key, body)
-                with Watch(steps.ctx, Role.FAILURES, self._budget):  # a tool may run another agent
+                # A tool may run another agent.
+                with Watch(steps.ctx, Role.FAILURES, self._budget), explaining_waits(_HOW_TO_ASK):
                     return await body()
             except Exception as error:
                 errors.prepare_for_journal(error)
                 raise
 
+        def step(body: Body) -> Awaitable[Any]:
+            return steps.step(key, partial(run, body), inputs.describer(operation_id, cache_key))
+
         key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")
         try:
-            record = await steps.step(key, run, inputs.describer(operation_id, cache_key))
+            if tool_ctx is None:
+                record = await step(body)
+            else:
+                tool = tool_ctx.tool_name or name
+                record = await call_tool(steps, key, tool, tool_ctx.deps, body, step)
         except Exception as error:
             if executed or (restored := errors.restored(error)) is error:
                 raise

@@ -54,8 +54,6 @@ async def use(tool, customer):
     may_fail(tool)
     if tool == "pay":
         await current_context().once(charge, customer.name, key=customer.name, repeatable=True)
-    if customer.name == "changeable":
-        customer.last_tool = tool
     return tool
 
 
@@ -212,12 +210,6 @@ async def test_agents_that_differ_only_in_their_instructions_need_names(cluster,
 
     with pytest.raises(TaskFailedError, match="give each agent its own name"):
         await (await start(cluster, handler)).result()
-
-
-@both
-async def test_a_tool_cannot_change_its_deps(cluster, run):
-    with pytest.raises(TaskFailedError, match="context or deps changed while tool 'pay' ran"):
-        await (await start(cluster, lambda: run(Customer("changeable")))).result()
 
 
 async def test_the_history_identifies_a_run_but_its_timestamps_do_not(cluster):

@@ -171,7 +171,7 @@ async def test_a_node_cannot_change_the_context(cluster):
     async def node(state, runtime):
         runtime.context["seen"] = True
 
-    with pytest.raises(TaskFailedError, match="context or deps changed while the graph ran"):
+    with pytest.raises(TaskFailedError, match="context changed while the graph ran"):
         await (await start(cluster, graph_of(node), context={"seen": False})).result()
 
 

@@ -1,0 +1,199 @@
+"""The changes to an object and to everything in it, as JSON that a replay can apply in place.
+
+A *holder* is a container or an object with attributes. Its *parts* are its items or attributes, by
+index, key or name. A change lists the parts that one holder has lost and gained. It refers to an
+existing object by a digest of its path, so unchanged values, secrets and clients are never stored.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import dropwhile
+from types import SimpleNamespace
+from typing import Any, Final, NoReturn
+
+from pydantic import BaseModel
+
+from agentnode.replay.journal import inert
+from agentnode.replay.journal.exception_data import as_data, loaded, name_of, restore
+from agentnode.replay.journal.marks import SCALARS, digest
+from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.data import Reader, UnusableError, _attributes_of
+from coord.client.serializer.plain import SECRETS, is_record
+
+_ATOMS: Final = (str, bytes, int, float, type(None), type, *SCALARS)
+_CONTAINERS: Final = (dict, list, set, tuple, deque)
+_MODEL_SLOTS: Final = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+
+Parts = dict[Any, Any]
+
+
+class Snapshot:
+    """Shallow copies of the holders in an object."""
+
+    def __init__(self, root: object, application: Application, *, is_trusted: bool) -> None:
+        self._application, self._is_trusted = application, is_trusted
+        self._objects: dict[str, Any] = {}  # by the digests of their paths
+        self.paths: dict[int, str] = {}  # by the IDs of the objects
+        self._holders: list[tuple[Any, Parts]] = []
+        self.has_new_secret = False  # `changed` has left one out
+        todo = deque([(type(root).__name__, root)])
+        while todo:
+            path, value = todo.popleft()
+            self._objects[digest(path, 16)] = value
+            if self.paths.setdefault(id(value), path) == path and self._is_holder(value):
+                self._holders.append((value, parts := _parts_of(value)))
+                inner = [key for key in parts if not isinstance(parts[key], _ATOMS)]
+                todo += [(_path(path, value, key), parts[key]) for key in inner]
+
+    def _is_holder(self, value: object) -> bool:
+        if isinstance(value, (*_CONTAINERS, SimpleNamespace)):
+            return True
+        if Reader(self._application).is_library(type(value)):
+            return is_record(value) and self._is_data(value)
+        return not isinstance(value, (*_ATOMS, *SECRETS))
+
+    def _is_data(self, value: object) -> bool:
+        try:
+            return bool(Reader(self._application).read({"value": value}).values)
+        except UnusableError:
+            return True
+
+    def changed(self) -> list[tuple[Any, Parts, list[Any], Parts]]:
+        """Return each changed holder with its old parts, its removed keys and its new parts."""
+        found = []
+        for holder, old in self._holders:
+            now = _parts_of(holder)
+            moved = _out_of_order(now, old) if isinstance(holder, dict) else set()
+            if not isinstance(holder, _CONTAINERS):  # a replay creates its own clients and secrets
+                for key in [key for key in now if now[key] is not old.get(key)]:
+                    is_new = now[key] is not None and id(now[key]) not in self.paths
+                    if is_new and not (self._is_data(now[key]) or self._is_data(old.get(key))):
+                        old[key] = now[key]
+                        self.has_new_secret |= isinstance(now[key], SECRETS)
+            removed = [key for key in old if key in moved or key not in now]
+            added = {k: one for k, one in now.items() if k in moved or old.get(k, old) is not one}
+            if removed or added:
+                found.append((holder, old, removed, added))
+        return found
+
+    def changes(self) -> list[Any]:
+        """Return the changes since the snapshot. Raises TypeError with a remedy if it cannot."""
+        found, new, changed = [], dict[int, int](), self.changed()
+        if changed and self._application.is_outside(*(one[0] for one in changed)):
+            raise TypeError(
+                "the changed object outlives the run. Create the run's state in the handler, and"
+                " let tools reach a shared store or cache as a global variable instead"
+            )
+        for holder, _, removed, added in changed:
+            path = self.paths[id(holder)]
+            keys = [self._encode(key, path, new) for key in removed]
+            found.append([digest(path, 16), keys, self._encode_parts(holder, added, path, new)])
+        return found
+
+    def undo(self) -> None:
+        """Return the holders to the state of the snapshot."""
+        for holder, old, _, _ in self.changed():
+            _update(holder, list(_parts_of(holder)), old)
+
+    def apply(self, changes: list[Any]) -> None:
+        """Make recorded changes. Raises LookupError if an object or a class no longer exists."""
+        new: list[Any] = []
+        with inert.rebuilding(inert=not self._is_trusted):
+            for path, removed, added in changes:
+                keys = [self._decode(key, new) for key in removed]
+                _update(self._objects[path], keys, self._decode_parts(added, new))
+
+    def _encode_parts(self, holder: Any, parts: Parts, path: str, new: dict[int, int]) -> list[Any]:
+        return [
+            [self._encode(one, _path(path, holder, pair[0]), new) for one in pair]
+            for pair in parts.items()
+        ]
+
+    def _encode(self, value: Any, path: str, new: dict[int, int]) -> Any:
+        """`new` numbers the new holders, so that two references to one stay the same object."""
+        kind = type(value)
+        if kind is tuple:
+            return ["tuple", *(self._encode(one, path, new) for one in value)]
+        if id(value) in self.paths:
+            return ["old", digest(self.paths[id(value)], 16)]
+        if id(value) in new:
+            return ["same", new[id(value)]]
+        is_object = kind.__new__ is object.__new__ and self._is_holder(value)
+        if (is_object or kind in (dict, list, set)) and loaded(name_of(kind)) is kind:
+            new[id(value)] = len(new)
+            return ["new", name_of(kind), self._encode_parts(value, _parts_of(value), path, new)]
+        try:
+            return as_data(value)
+        except TypeError:
+            raise TypeError(
+                f"{path} is a new {kind.__name__}. Store plain data there, or a dataclass or"
+                " pydantic model that is defined at the top level of a module. Create secrets and"
+                " clients in the handler"
+            ) from None
+
+    def _decode_parts(self, pairs: list[Any], new: list[Any]) -> Parts:
+        return {self._decode(key, new): self._decode(one, new) for key, one in pairs}
+
+    def _decode(self, data: Any, new: list[Any]) -> Any:
+        match data:
+            case ["tuple", *items]:
+                return tuple(self._decode(one, new) for one in items)
+            case ["old", path]:
+                return self._objects[path]
+            case ["same", number]:
+                return new[number]
+            case ["new", name, pairs]:
+                new.append(value := self._create(loaded(name) or _missing(name)))
+                _update(value, [], self._decode_parts(pairs, new))
+                if isinstance(value, BaseModel):  # these values are now recorded, not generated
+                    fields = type(value).model_fields.items()
+                    value.model_fields_set.update(k for k, one in fields if one.default_factory)
+                return value
+        return restore(data, "a value", _missing)
+
+    def _create(self, kind: Any) -> Any:
+        """Run no constructor. An exported file may choose only the application's data classes."""
+        if kind in (dict, list, set):
+            return kind()
+        has_fields = issubclass(kind, BaseModel) or hasattr(kind, "__dataclass_fields__")
+        is_own = has_fields and not Reader(self._application).is_library(kind)
+        return object.__new__(kind) if self._is_trusted or is_own else _missing(name_of(kind))
+
+
+def _missing(name: str) -> NoReturn:
+    raise LookupError(name)
+
+
+def _path(parent: str, holder: object, key: object) -> str:
+    return f"{parent}[{key!r}]" if isinstance(holder, _CONTAINERS) else f"{parent}.{key}"
+
+
+def _out_of_order(now: Parts, old: Parts) -> set[Any]:
+    """Return the keys that must be appended to give a dict its new order."""
+    remaining = iter(old)
+    return set(dropwhile(lambda key: key in remaining, now))
+
+
+def _parts_of(holder: Any) -> Parts:
+    if isinstance(holder, dict | set):
+        return dict(holder) if isinstance(holder, dict) else dict.fromkeys(holder)
+    if isinstance(holder, BaseModel):
+        return vars(holder) | {name: getattr(holder, name) for name in _MODEL_SLOTS}
+    return dict(enumerate(holder)) if isinstance(holder, _CONTAINERS) else _attributes_of(holder)
+
+
+def _update(holder: Any, removed: list[Any], added: Parts) -> None:
+    if not isinstance(holder, _CONTAINERS):
+        for name in set(removed) - added.keys():
+            object.__delattr__(holder, name)
+        for name, value in added.items():
+            inert.store(holder, name, value)
+    elif not isinstance(holder, tuple):
+        lost = set(removed)
+        parts = {key: one for key, one in _parts_of(holder).items() if key not in lost} | added
+        holder.clear()
+        if isinstance(holder, dict | set):
+            holder.update(parts)
+        else:
+            holder.extend(parts.values())
