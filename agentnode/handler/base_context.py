@@ -16,6 +16,7 @@ from functools import cached_property
 from typing import Any, NoReturn, TypeVar
 
 from agentnode.base import limits as limit_use
+from agentnode.base.durations import Duration
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import load_structlog
 from agentnode.base.ports import Gang, Handover
@@ -165,15 +166,21 @@ class BaseContext:
         note_key_read(self._run, step)
         return self._run.keys.key_of(step.slot, step.timeline)
 
-    def retrying(self, retry: Retry) -> AbstractContextManager[None]:
+    def retrying(
+        self, retry: Retry, *, timeout_ms: Duration | None = None
+    ) -> AbstractContextManager[None]:
         """Retry the steps inside a block before the handler sees a failure: `with
         ctx.retrying(Retry(5)):`. This includes transactions, but no effects or children.
 
         All tries of a step have the same idempotency key. Their count survives a crash, and the
         task suspends during a long backoff. A permanent error is not retried. Of nested steps, only
         the innermost are retried.
+
+        A try that takes longer than `timeout_ms` fails with TimeoutError, unless it is a
+        transaction. Its thread cannot be stopped, and may overlap the next try outside a lock or a
+        workspace.
         """
-        return retrying(self._run, policy_of(retry))
+        return retrying(self._run, policy_of(retry, timeout_ms))
 
     @property
     def checkpoint(self) -> bytes:
@@ -303,6 +310,12 @@ class BaseContext:
             self._tell()
 
     @property
+    def exit_state(self) -> str | None:
+        """In a cleanup of `ctx.on_exit` and its children, how the run has ended: "completed",
+        "cancelled" or "dead". None in other tasks."""
+        return self._held.claim.labels.get("coord/exit_state")
+
+    @property
     def draining(self) -> bool:
         """True once the worker has been asked to shut down. A long-running handler can then save a
         checkpoint and stop."""
@@ -333,8 +346,11 @@ class BaseContext:
         return is_cancelled
 
     def check_cancelled(self) -> None:
-        """Raise TaskCancelledError if this attempt was cancelled."""
+        """Raise TaskCancelledError if this attempt was cancelled, or TimeoutError in a step whose
+        try has timed out."""
         self._held.check_cancelled()
+        if (step := current_step()) is not None:
+            step.check_timeout()
 
     def _check_process(self) -> None:
         if os.getpid() != self._process:

@@ -129,6 +129,8 @@ class Execution:
         return self._result(command)
 
     def exec_blocking(self) -> ExecResult:
+        if (step := current_step()) is not None:
+            step.check_timeout()
         (command := self._start()).wait()
         return self._result(command)
 

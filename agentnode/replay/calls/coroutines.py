@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
@@ -21,6 +22,7 @@ from agentnode.errors import (
 )
 from agentnode.interpreter.tasks import leftover_cancellations
 from agentnode.interpreter.timers import Timer
+from agentnode.replay.calls import pausing
 from agentnode.replay.calls.asides import keep_unread, unread_value
 from agentnode.replay.calls.events import WaitOptions, duration_of
 from agentnode.replay.calls.retry_policy import Policy
@@ -199,9 +201,15 @@ class DurableCall:
         run = self._run
         if run.services.hold is not None:
             return self._never()
+        if run.held.is_paused and self._call.kind is not Kind.WAIT:
+            perform = partial(self._after_pause, perform)
         if run.locks is None or self._origin.scope is not None:
             return perform()
         return self._respecting(run.locks, perform)
+
+    async def _after_pause(self, perform: Callable[[], Awaitable[Any]]) -> Any:
+        await self._sit_out_pause()
+        return await perform()
 
     async def _respecting(self, locks: RunLocks, perform: Callable[[], Awaitable[Any]]) -> Any:
         await locks.before_call(self._origin, locks.obstacle())
@@ -350,6 +358,16 @@ class DurableCall:
     def _decode(self, entry: JournalEntry) -> Any:
         return self._run.decode(self._call, entry.outcome)
 
+    async def _sit_out_pause(self) -> None:
+        """Wait while the task is paused. That time does not count toward asyncio timeouts."""
+        try:
+            while pausing.must_wait(self._run, self._call, self._origin.scope):
+                with timeouts.paused(self._branch):
+                    await pausing.until_resumed(self._run, self._slot)
+        except asyncio.CancelledError:
+            if not self._defers_cancellation():
+                raise
+
     async def _prepare_files(self, files: RunFiles) -> None:
         self._files = files.step(self._call, self._slot, self._origin)
         await self._start_files()
@@ -362,15 +380,16 @@ class DurableCall:
     async def _invoke(self, tries: Tries | None = None) -> Any:
         if self._files is not None:
             self._files.watch()
-        tracked = self._run.tracked(self._call, self._files)
+        is_timed = bool(tries and tries.timeout_ms)
+        tracked = self._run.tracked(self._call, self._files, always=is_timed)
         with Scope(self._run, self._call, self._slot, given := self._given) as scope, tracked:
-            if tries is not None:
-                scope.tries, tries.scope = tries, scope
+            timeout = None if tries is None else tries.begin(scope)
             expose = self._run.services.expose
             call = self._call if expose is None else expose(self._call)
             value = asyncio.to_thread(call.invoke) if call.in_thread else call.invoke()
             if inspect.isawaitable(value):
-                value = await (value if given is None else given.watched(value))
+                with timeout or contextlib.nullcontext():
+                    value = await (value if given is None else given.watched(value))
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
         if self._run.session_grants.held:
@@ -401,7 +420,7 @@ class DurableCall:
                 elif self._call.perform is None:
                     raise asyncio.CancelledError  # a postponement has taken its place
         finally:
-            tries.scope = None  # it refers back to the tries
+            tries.scope = tries.timeout = None  # they refer back to the tries
 
     async def _back_off(self, tries: Tries, *, records: bool) -> None:
         """An atomic step that is cancelled here still looks for the outcome of an earlier try."""
@@ -412,6 +431,7 @@ class DurableCall:
             if self._files is not None:
                 await self._files.take_back()
             await tries.pause(self._has_timeout)
+            await self._sit_out_pause()
             await self._start_files()
         except asyncio.CancelledError:
             if self._call.perform is None or not (run.is_recording and self._was_cancelled):

@@ -11,7 +11,7 @@ from dataclasses import KW_ONLY
 from functools import partial
 from typing import Final, Literal, NamedTuple
 
-from agentnode.base.durations import Duration, Share
+from agentnode.base.durations import Duration, Share, to_ms
 from agentnode.errors import PermanentError
 from agentnode.interpreter.stack import block_owner, running_frames
 from agentnode.replay.execution.run import Run
@@ -51,6 +51,7 @@ class Policy(NamedTuple):
     multiplier_permille: int
     max_ms: int
     jitter_permille: int
+    timeout_ms: float = 0  # of each try
 
     def backoff_ms(self, failures: int) -> float:
         """Return the pause after this many failed tries, without jitter."""
@@ -58,7 +59,7 @@ class Policy(NamedTuple):
         return min(self.initial_ms * 2 ** min(doublings, 64), self.max_ms)
 
 
-def policy_of(retry: Retry) -> Policy:
+def policy_of(retry: Retry, timeout_ms: Duration | None = None) -> Policy:
     """Return the policy for steps. Raises TypeError or ValueError for an invalid value."""
     if not isinstance(retry, Retry):
         raise TypeError(f"ctx.retrying takes a Retry, such as Retry(5), not {retry!r}")
@@ -77,7 +78,10 @@ def policy_of(retry: Retry) -> Policy:
                 f" {value!r}"
             )
         values.append(value or option.default or _JITTER_PERMILLE)
-    policy = Policy(*values)
+    limit_ms = to_ms(timeout_ms)
+    if limit_ms is not None and not (type(limit_ms) in (int, float) and 0 < limit_ms < math.inf):
+        raise ValueError(f"timeout_ms must be a positive duration or None, not {timeout_ms!r}")
+    policy = Policy(*values)._replace(timeout_ms=limit_ms or 0)
     if not retry.backoff_max_ms:  # as for tasks, the default maximum yields to the first delay
         return policy._replace(max_ms=max(policy.max_ms, policy.initial_ms))
     return policy

@@ -8,10 +8,12 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
+from agentnode.replay.calls import pausing
 from agentnode.replay.calls.asides import keep_unread, unread_value
 from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
@@ -63,6 +65,8 @@ class BlockingCall:
         call = self._call = run.identify(self._call)
         if run.services.hold is not None:
             perform = self._hold
+        else:
+            perform = partial(self._after_pause, perform)
 
         def work() -> tuple[bytes, Any]:
             if items := run.items_before(call, self._slot, is_command=as_entry):
@@ -95,6 +99,11 @@ class BlockingCall:
             run.end(call, visit)
         run.observe(call, self._origin, outcome)
         return value
+
+    def _after_pause(self, perform: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
+        if pausing.must_wait(self._run, self._call, self._origin.scope):
+            self._on_loop(pausing.until_resumed(self._run, self._slot))
+        return perform()
 
     def _respecting(
         self, locks: RunLocks, perform: Callable[[], tuple[bytes, Any]]
@@ -163,18 +172,21 @@ class BlockingCall:
         if self._files is not None:
             await self._files.take_back()
         await tries.pause(lambda: False)
+        if pausing.must_wait(self._run, self._call, self._origin.scope):
+            await pausing.until_resumed(self._run, self._slot)
         if self._files is not None:
             await self._files.start()
 
     def _invoke(self, tries: Tries | None = None) -> Any:
         if self._files is not None:
             self._files.watch()
-        tracked = self._run.tracked(self._call, self._files)
+        is_timed = bool(tries and tries.timeout_ms)
+        tracked = self._run.tracked(self._call, self._files, always=is_timed)
         with Scope(self._run, self._call, self._slot, self._given) as scope, tracked:
-            if tries is not None:
-                scope.tries, tries.scope = tries, scope
+            timeout = None if tries is None else tries.begin(scope)
             expose = self._run.services.expose
-            value = (self._call if expose is None else expose(self._call)).invoke()
+            invoke = (self._call if expose is None else expose(self._call)).invoke
+            value = invoke() if timeout is None else timeout.call(invoke, self._on_loop)
         if self._run.session_grants.held:
             self._mistakes = self._run.session_grants.check_return(self._run, scope)
         self._run.returned(self._slot)
@@ -198,7 +210,7 @@ class BlockingCall:
                 tries.end()
                 self._on_loop(tries.record())
         finally:
-            tries.scope = None  # it refers back to the tries
+            tries.scope = tries.timeout = None  # they refer back to the tries
 
     def _refuse_coroutine(self, value: Any) -> Any:
         """Return a function's result, unless it is async and so has not run."""

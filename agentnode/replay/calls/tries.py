@@ -26,6 +26,7 @@ from agentnode.base.outage import outage_delay_ms, outage_pause_ms
 from agentnode.base.outcome import Failed, from_exception
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.calls.retry_policy import RETRYING_LEVEL, Policy
+from agentnode.replay.calls.try_timeouts import TryTimeout
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Scope
@@ -79,6 +80,7 @@ class Tries:
     operator's decision. `scope` is that of the latest one."""
 
     scope: Scope | None = None
+    timeout: TryTimeout | None = None  # of the latest try
     count = 0  # the tries that have ended without an outcome
     is_postponed = False
     _failures = 0  # those that count against the policy
@@ -113,6 +115,19 @@ class Tries:
         return aside_key(self._subject, "try", number)
 
     # ---- during a try, in any thread
+
+    @property
+    def timeout_ms(self) -> float:
+        """The limit of each try, or 0. A direct call may have no event loop to enforce one."""
+        has_limit = self._run.services.loop is not None
+        return self._policy.timeout_ms if self._policy and has_limit else 0
+
+    def begin(self, scope: Scope) -> TryTimeout | None:
+        """Open a try, and return its timeout. A transaction has none, as it may still commit."""
+        scope.tries, self.scope = self, scope
+        if self.timeout_ms and scope.call.perform is None:
+            self.timeout = TryTimeout(self._run, scope, self.timeout_ms)
+        return self.timeout
 
     @property
     def can_start_over(self) -> bool:
@@ -196,7 +211,7 @@ class Tries:
         self._outer = None if scope is None else scope.outer
 
     async def record(self) -> None:
-        """Record the try that has just ended."""
+        """Record the try that has just ended, and wait for work that must not overlap the next."""
         run = self._run
         if run.held.claim.task_id == "local":  # a direct call does not wait
             return
@@ -221,6 +236,8 @@ class Tries:
             await run.journal.write_in_order(item)
         if self._is_fault:
             await report_failure(run.services.limits, run.held, self._uses)
+        if self.timeout is not None:
+            await self.timeout.wait_until_stopped()
 
     @contextmanager
     def _hidden_from_handler(self) -> Iterator[None]:
@@ -305,7 +322,11 @@ class Tries:
 
         # The handler does not expect to wait here, so no other task may take its concurrency key.
         run.waiting_begins()
-        stays = due_ms is not None and self._keeps_files(due_ms - run.waits.now_ms())
+        keeps_files = due_ms is not None and self._keeps_files(due_ms - run.waits.now_ms())
+
+        def stays() -> bool:  # no timer resumes a task that waits for a hard budget
+            return keeps_files or (self._own_wait is not None and run.waits.has_timer)
+
         run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout, stays))
         try:
             with self._hidden_from_handler():

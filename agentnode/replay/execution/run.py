@@ -407,9 +407,11 @@ class Run(ABC):
 
         await self.held.activity.wait(matters, report)
 
-    def tracked(self, call: Call, files: StepFiles | None) -> AbstractContextManager[None]:
+    def tracked(
+        self, call: Call, files: StepFiles | None, *, always: bool
+    ) -> AbstractContextManager[None]:
         """Enclose a try of a step, so that locks and workspaces can wait for its work."""
-        if self.locks is None and files is None and not self.held.claim.under_lock:
+        if self.locks is None and files is None and not (always or self.held.claim.under_lock):
             return _UNTRACKED
         return self.held.activity.step(str(call), bool if files is None else files.writes())
 
@@ -498,7 +500,7 @@ class Run(ABC):
         if self.before_call is not None:
             self.before_call()
         if origin.scope is not None:
-            origin.scope.has_nested = True
+            origin.scope.note_nested_call()
         is_ambiguous = call.named or (self.in_threads and not self.is_strict)
         is_exclusive = call.kind is not Kind.WAIT and is_ambiguous
         with self._lock:
@@ -812,6 +814,10 @@ class Run(ABC):
     @abstractmethod
     def save_checkpoint(self, data: bytes) -> None:
         """Save a checkpoint."""
+
+    def before_request(self, request: Any) -> None:  # noqa: B027
+        """Note that the caller is about to send an httpx request. Raises the suspension of a run
+        that may not send it."""
 
     def uses_claim(self, what: str) -> None:  # noqa: B027
         """Note that the caller uses something that differs from one claim to the next."""

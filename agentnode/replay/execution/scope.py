@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
 from contextvars import ContextVar, Token
 from typing import Any, Protocol
@@ -60,6 +61,7 @@ class Scope:
         "running",
         "slot",
         "timed_from_s",
+        "timed_out_ms",
         "timeline",
         "tries",
     )
@@ -79,6 +81,7 @@ class Scope:
         self.requests = 0  # to models, except those that were rejected
         self.tries: Any = None  # of a step: see `agentnode.replay.calls.tries`
         self.running = False
+        self.timed_out_ms: float = 0  # the timeout of this try, once it has expired
         self.timed_from_s = clock.now_s()  # its start, or the end of its last model call
 
     def note_payment(self) -> None:
@@ -86,6 +89,24 @@ class Scope:
         self.is_paid = self.slot.is_paid = True
         if self.outer is not None:
             self.outer.note_payment()
+
+    def note_nested_call(self) -> None:
+        """Note that the function makes a durable call. Raises TimeoutError if it is too late."""
+        with _timing_out:
+            self.check_timeout()
+            self.has_nested = True
+
+    def time_out(self, timeout_ms: float) -> bool:
+        """Mark this try as timed out. Return False instead if it has made a durable call, because
+        it could not be retried, and its inner steps have timeouts of their own."""
+        with _timing_out:
+            self.timed_out_ms = 0 if self.has_nested else timeout_ms
+            return not self.has_nested
+
+    def check_timeout(self) -> None:
+        """Raise TimeoutError if this try has timed out."""
+        if self.timed_out_ms:
+            raise TimeoutError(f"{self.call} timed out after {self.timed_out_ms} ms")
 
     def __enter__(self) -> Scope:
         self.running = True
@@ -110,6 +131,7 @@ class Scope:
             _current.reset(self._token)
 
 
+_timing_out = threading.Lock()
 _current: ContextVar[Scope | None] = ContextVar("step", default=None)
 
 

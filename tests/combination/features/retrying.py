@@ -1,5 +1,6 @@
 """A step that `ctx.retrying` tries three times, and its compensation."""
 
+import asyncio
 from collections import defaultdict
 from typing import NamedTuple
 
@@ -14,7 +15,8 @@ class _Try(NamedTuple):
 
 class Retrying(Feature):
     """The warehouse fails twice for each request, and always for jam. The first backoff is spent
-    in the worker. The second suspends the task, and events find other runs in it."""
+    in the worker. The second suspends the task, and events find other runs in it. The first
+    try hangs until its timeout."""
 
     name = "retrying"
     max_tries = 3
@@ -28,7 +30,7 @@ class Retrying(Feature):
         warehouse = left_out(self)
 
         async def reserve(item: str) -> str:
-            return warehouse().reserve(ctx, item)
+            return await warehouse().reserve(ctx, item)
 
         async def apologize() -> str:
             warehouse().apologies[ctx.task_id] = warehouse().trial.now()
@@ -42,17 +44,19 @@ class Retrying(Feature):
             retry_jitter_permille=1,
         )
         try:
-            with ctx.retrying(retry):
+            with ctx.retrying(retry, timeout_ms=20):
                 answer.notes["stock"] = await ctx.step(reserve, answer.order.item)
-        except ConnectionError:
+        except (ConnectionError, TimeoutError):
             answer.notes["stock"] = await ctx.step(apologize)
 
-    def reserve(self, ctx, item: str) -> str:
+    async def reserve(self, ctx, item: str) -> str:
         tries, ids = self.tries[ctx.task_id], (ctx.task_id, ctx.workflow_id)
         tries.append(_Try(self.trial.now(), ctx.idempotency_key))
         # A fork may inherit failed tries, and then has fewer left.
         is_fork = any(run.source and run.root in ids for run in self.trial.runs)
         if item == "jam" or (len(tries) < self.max_tries and not is_fork):
+            if len(tries) == 1:
+                await asyncio.Event().wait()
             raise ConnectionError("the warehouse is down")
         return "reserved"
 
