@@ -19,6 +19,7 @@ from agentnode.ownership.declared import Declared
 from agentnode.ownership.owners import Owners
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
+from agentnode.sdk.finding import find_task
 from agentnode.sdk.handles import Handle, task_result
 from agentnode.sdk.large_arguments import submit_in_batches
 from agentnode.sdk.middleware.operation import Middleware
@@ -252,6 +253,14 @@ class TaskFunction(Generic[P, R]):
     def handle(self, task_id: str) -> Handle[R]:
         """Return a handle to an existing task, such as one submitted by another process."""
         return Handle(task_id, self._connections, self._signature.result_type)
+
+    async def find(self, idempotency_key: str) -> Handle[R] | None:
+        """Return a handle to this function's task with that key, or None if there is none or the
+        key has expired. In a handler, the answer is recorded like a step."""
+        types, queue = (self.name, *self._aliases), self._options["queue"]
+        task_id = await find_task(self._connections, types, queue, idempotency_key)
+        kind = self._signature.result_type
+        return Handle(task_id, self._connections, kind, existed=True) if task_id else None
 
     async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> bool:
         """Remove the cached result for these arguments, and return whether there was one. Workflow
