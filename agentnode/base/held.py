@@ -90,6 +90,8 @@ class HeldTask:
     sees_cancellation = False
     # The handler's own code has ended. Its runner may still be waiting for writes to the cluster.
     has_handler_ended = False
+    is_paused = False  # the task or an ancestor is, so no new step may start
+    on_pause: Callable[[], None] | None = None  # called when `is_paused` has changed
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
@@ -99,8 +101,8 @@ class HeldTask:
         self.spending = Spending(claim)
         self.activity = Activity()
         if claim.under_lock:
-            self.activity.outer_locks = frozenset({"a caller's lock"})
-        if claim.under_lock or (claim.handover is not None and claim.handover.locks):
+            self.activity.guard_attempt()
+        if claim.handover is not None and claim.handover.locks:
             self.activity.has_locks = True
         self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()
@@ -238,6 +240,7 @@ class HeldTask:
         whole attempt would stay in memory until the garbage collector finds it."""
         self._cancel_callbacks.clear()
         self._end_callbacks.clear()
+        self.on_pause = None
 
     def new_use(self) -> int:
         """Return a number for the next use of a limit. Any thread may call this."""

@@ -30,6 +30,7 @@ from coord.client import (
     LostTask,
     NewToken,
     Rate,
+    TaskHandle,
 )
 from coord.pb.task_pb2 import Restart
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
@@ -196,6 +197,7 @@ class TasksApi(Protocol):
         on_trouble: Callable[[CoordError], object],
         on_connected: Callable[[], object],
         on_hold: Callable[[bool], object],
+        on_pause: Callable[[TaskHandle, bool], object],
     ) -> WorkApi: ...
 
 

@@ -62,6 +62,8 @@ class ChildCall(Generic[R]):
     """One child, and its second copy if it is hedged. `on_loop` is given in threads, where the
     coroutines of this class block and never yield."""
 
+    _prefix = ""  # of its name in the journal
+
     def __init__(self, run: Run, kind: ChildKind[R], on_loop: OnLoop | None = None) -> None:
         self.kind = kind
         self.ids: list[str] = []
@@ -89,12 +91,15 @@ class ChildCall(Generic[R]):
                 f"ctx.call and ctx.start need feature level {CHILDREN_LEVEL}, and the cluster is"
                 " below it: upgrade every node, then run `coord cluster level raise`"
             )
+        await self._create(origin)
+        if not self.kind.hedge_after_ms:  # two copies would say everything twice
+            chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
+
+    async def _create(self, origin: Origin) -> None:
         self._token = await self._observe(drawing := self._drawing(), origin)
         if drawing.generated and self.kind.again is not None:  # a replay has restored them
             self.kind = self.kind.again()
         self.ids.append(await self._step("start", self._submit))
-        if not self.kind.hedge_after_ms:  # two copies would say everything twice
-            chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
@@ -188,7 +193,7 @@ class ChildCall(Generic[R]):
             token, mark = uuid.uuid4().hex, self._type_mark()  # clients expect 32 hex digits
             return f"{token[:12]}{_MARKED}{token[13:26]}{mark}" if mark else token
 
-        draw.__name__ = f"child {name}"
+        draw.__name__ = f"child {self._prefix}{name}"
         try:
             return self._run.step_of(draw, [self.kind.arguments], {}, None, "")._replace(
                 internal=True
@@ -279,11 +284,13 @@ class ChildCall(Generic[R]):
             return await self._request("", copy=copy)
         return await self._run.around_child(self.kind.name, partial(self._request, copy=copy))
 
+    def _parent(self) -> Parent:
+        return Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
+
     async def _request(self, baggage: str, *, copy: bool) -> str:
-        parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
         token = f"{self._token}-copy" if copy else self._token
         kind = retained(self.kind, chat.child_retention_ms(self._run))
-        submit = partial(kind.submit, self._client, token, parent, copy=copy)
+        submit = partial(kind.submit, self._client, token, self._parent(), copy=copy)
         sending = when_room(self._run.held, submit)
         request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
@@ -358,6 +365,8 @@ class ChildCall(Generic[R]):
         try:
             await self._client.tasks.retry(failure.task_id)
         except CoordError as error:
+            if error.reason == "TASK_CLEANED_UP":
+                return False
             if error.reason not in {"TASK_NOT_FINISHED", "TASK_FINISHED"}:  # retried by another
                 raise
         return True

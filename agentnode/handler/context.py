@@ -43,6 +43,7 @@ from agentnode.handler.base_context import MAX_CHECKPOINT_BYTES, BaseContext
 from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, ChildHandle, blocking
+from agentnode.handler.cleanups import Cleanup
 from agentnode.handler.commands import CommandLine, Environment, ExecResult, Execution, Word
 from agentnode.handler.locks import AsyncLockBlock, BlockingLockBlock, TaskLockGrant
 from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
@@ -421,6 +422,22 @@ class AsyncTaskContext(BaseContext):
         """Start a child like `call`, but return its handle without waiting for the result."""
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start(self._run, self._run.origin(), kind)
+
+    @overload
+    def on_exit(
+        self, task: Callee[_P, Any], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, None]: ...
+    @overload
+    def on_exit(
+        self, task: TaskSpec, /, *args: Any, **kwargs: Any
+    ) -> Coroutine[Any, Any, None]: ...
+    @returns_coroutine
+    def on_exit(
+        self, task: Callee[..., Any] | TaskSpec, /, *args: Any, **kwargs: Any
+    ) -> Coroutine[Any, Any, None]:
+        """Register a task that cleans up after this run. See `TaskContext.on_exit`."""
+        kind = child_handles.kind_of(task, args, kwargs)
+        return Cleanup(self._run, kind).start(self._run.origin())
 
     def lock(
         self,
@@ -914,6 +931,20 @@ class TaskContext(BaseContext):
         self._check_process()
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start_blocking(self._run, kind, self._on_loop)
+
+    @overload
+    def on_exit(self, task: Callee[_P, Any], /, *args: _P.args, **kwargs: _P.kwargs) -> None: ...
+    @overload
+    def on_exit(self, task: TaskSpec, /, *args: Any, **kwargs: Any) -> None: ...
+    def on_exit(self, task: Callee[..., Any] | TaskSpec, /, *args: Any, **kwargs: Any) -> None:
+        """Register a task that cleans up after this run. Do so before acquiring the resource.
+
+        It starts once, when the run has completed or was cancelled, and its steps and called
+        children have stopped. A dead run cleans up when it is cancelled or purged. Cleanups run one
+        at a time, newest first, and see the run's end in `ctx.exit_state`."""
+        self._check_process()
+        cleanup = Cleanup(self._run, child_handles.kind_of(task, args, kwargs), self._on_loop)
+        child_handles.blocking(cleanup.start(self._run.origin()))
 
     def lock(
         self,

@@ -26,6 +26,7 @@ from coord.client import (
     Client,
     CoordError,
     FailedPreconditionError,
+    NotFoundError,
     PayloadForm,
     Task,
     TaskFailedError,
@@ -188,7 +189,28 @@ class _TaskRun(Run):
         return not task.payload_dropped and is_same(task.spec.payload, self._spec.payload)
 
     async def _result(self, ref_id: str) -> Any:
-        return await self._function.handle(ref_id).result()
+        try:
+            result = await self._function.handle(ref_id).result()
+        except TaskFailedError as error:
+            if error.state == "CANCELLED":
+                await self._await_cleanups(ref_id)
+            raise
+        await self._await_cleanups(ref_id)
+        return result
+
+    async def _await_cleanups(self, task_id: str) -> None:
+        """They need this worker too."""
+        tasks = (await self._function._connections.client()).tasks
+        with suppress(NotFoundError):
+            while True:
+                task = await tasks.get(task_id, omit_payload=True, omit_large=True)
+                cleanups = [one for one in task.relatives.children if one.cleanup]
+                if all(one.finished for one in cleanups):
+                    break
+                await tasks.wait([one.id for one in cleanups])
+            for one in cleanups:
+                if one.state == "dead":
+                    notify(f"cleanup {one.id} has failed: see `coord task explain {one.id}`")
 
 
 class _WorkflowRun(Run):

@@ -182,6 +182,8 @@ class _Worker:
             self.answered(message)
         elif "ends_at" in message:
             held.end_by(message["ends_at"], message["why"])
+        elif "paused" in message:
+            held.is_paused = message["paused"]
         elif "cancel" in message:
             held.cancel(CancelReason(message["cancel"]), message["detail"])
         else:

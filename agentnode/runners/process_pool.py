@@ -136,6 +136,9 @@ class _Apart:
             limit_s = self.held.activity.limit_s
             self._say({"claim": claim, "arrived_s": self.held.arrived_s, "stop_limit_s": limit_s})
             self.held.on_end_by(self._tell_end)
+            self.held.on_pause = lambda: self._say({"paused": self.held.is_paused})
+            if self.held.is_paused:
+                self.held.on_pause()
             self.held.on_cancel(self._cancel)
             return await self._ending
         except asyncio.CancelledError:

@@ -155,6 +155,17 @@ class Handle(Generic[R]):
         send = partial(client.tasks.set_priority, priority=priority)
         return await client.tasks._latest.call(self.task_id, send)
 
+    async def pause(self) -> TaskState:
+        """Pause the task and its descendants, and return its state. Running steps finish, and
+        nothing new starts until `resume`."""
+        client = await self._connections.client()
+        return await client.tasks._latest.call(self.task_id, client.tasks.pause)
+
+    async def resume(self) -> TaskState:
+        """End the task's pause, if it has one, and return its state."""
+        client = await self._connections.client()
+        return await client.tasks._latest.call(self.task_id, client.tasks.resume)
+
     async def cancel(self, reason: str = "") -> TaskState:
         """Cancel the task and return its state. If its handler is running, it is cancelled too."""
         client = await self._connections.client()

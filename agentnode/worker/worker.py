@@ -65,7 +65,7 @@ from agentnode.worker.startup import (
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from agentnode.workspace.disk import remove_leftovers
-from coord.client import Client
+from coord.client import Client, TaskHandle
 from coord.client.deployment_types import AppVersion
 from coord.common import clock
 from coord.common.tracing.active import active_tracer
@@ -136,6 +136,7 @@ class Worker:
             on_trouble=self._in_trouble,
             on_connected=self._connected,
             on_hold=self._hold_changed,
+            on_pause=self._pause_changed,
         )
         self._heartbeats = Heartbeats(
             self._work, checkpoint_delay_ms=config.checkpoint_delay_ms, keeper=keeper
@@ -348,6 +349,12 @@ class Worker:
         if held is not None:
             ends_at = asyncio.get_running_loop().time() + ending.grace_ms / 1000
             held.end_by(ends_at, ending.reason)
+
+    def _pause_changed(self, task: TaskHandle, is_paused: bool) -> None:
+        if (held := self._unsettled.get((task.task_id, task.fencing_token))) is not None:
+            held.is_paused = is_paused
+            if held.on_pause is not None:
+                held.on_pause()
 
     def _in_trouble(self, error: CoordError) -> None:
         self._trouble, self._is_connected = error, False

@@ -26,6 +26,7 @@ from agentnode.config import WorkerConfig
 from agentnode.handler.registry import Registry
 from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.worker.worker import Worker
+from coord.client import TaskHandle
 from coord.client.tasks.emitted import encode
 from coord.client.tasks.slots import Slots
 from coord.client.transport.errors import DeadlineError
@@ -261,6 +262,7 @@ class FakeWork:
         on_trouble: Callable[[CoordError], object],
         on_connected: Callable[[], object],
         on_hold: Callable[[bool], object],
+        on_pause: Callable[[TaskHandle, bool], object],
         worker: str = "",
     ) -> None:
         self.on_lost = on_lost

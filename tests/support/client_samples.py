@@ -236,6 +236,19 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("tasks.set_priority", task_id, -1) is TaskState.READY
 
 
+@sample("tasks.pause")
+async def _(face: Face, _: Cluster) -> None:
+    _, task_id = await face.submitted()
+    assert await face.call("tasks.pause", task_id) is TaskState.SUSPENDED
+
+
+@sample("tasks.resume")
+async def _(face: Face, _: Cluster) -> None:
+    _, task_id = await face.submitted()
+    await face.call("tasks.pause", task_id)
+    assert await face.call("tasks.resume", task_id) is TaskState.READY
+
+
 @sample("tasks.cancel")
 async def _(face: Face, _: Cluster) -> None:
     _, task_id = await face.submitted()

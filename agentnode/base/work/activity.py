@@ -115,6 +115,10 @@ class Activity:
             with contextlib.suppress(ValueError):  # an abandoned coroutine ends in another context
                 current_work.reset(token)
 
+    def guard_attempt(self) -> None:
+        """Treat all further work as locked, because a caller's lock or a cleanup waits for it."""
+        self.outer_locks, self.has_locks = frozenset({"the attempt"}), True
+
     def caller(self) -> Work | None:
         """Return the work to which a new job belongs, if anything may have to wait for it."""
         work = current_work.get()

@@ -17,7 +17,7 @@ from agentnode.interpreter.source import definition_of
 MAX_FUNCTIONS: Final = 200  # that a scan reads for one handler
 DURABLE: Final = frozenset(
     {
-        *("step", "once", "now", "uuid", "random", "patched", "board", "call", "start"),
+        *("step", "once", "now", "uuid", "random", "patched", "board", "call", "start", "on_exit"),
         *("wait", "wait_any", "sleep", "approve", "send", "broadcast", "publish", "reply"),
         *("receive", "receive_message", "receive_batch", "request"),
     }

@@ -145,7 +145,8 @@ class Locks:
 
     def report(self, *, has_locks: bool) -> None:
         """Tell the worker whether the cluster may count this attempt as the holder of a lock."""
-        self._run.held.activity.has_locks = has_locks or self._run.held.claim.under_lock
+        activity = self._run.held.activity
+        activity.has_locks = has_locks or bool(activity.outer_locks)
         self._run.services.leases.reported(self._run.held)
 
     def requested(self, block: Block, request: JournalEntry, *, is_new: bool) -> None:

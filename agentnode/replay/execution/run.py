@@ -411,7 +411,7 @@ class Run(ABC):
         self, call: Call, files: StepFiles | None, *, always: bool
     ) -> AbstractContextManager[None]:
         """Enclose a try of a step, so that locks and workspaces can wait for its work."""
-        if self.locks is None and files is None and not (always or self.held.claim.under_lock):
+        if self.locks is None and files is None and not (always or self.held.activity.outer_locks):
             return _UNTRACKED
         return self.held.activity.step(str(call), bool if files is None else files.writes())
 

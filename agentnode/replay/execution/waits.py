@@ -16,14 +16,14 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
 from agentnode.base.services import ContextServices, confirm, exposed
 from agentnode.replay.journal.call import Kind, is_decision
-from agentnode.replay.journal.history import History
+from agentnode.replay.journal.history import BACKOFF_KEY, History
 from agentnode.replay.journal.slots import WAITS_LEVEL, Note, Recorded, Slot
 from agentnode.replay.journal.store import Journal, insist
 from coord.client.journal_types import LOCK_SIGNAL, JournalCall
@@ -88,10 +88,11 @@ class Pending:
     signals: Sequence[str]
     deadline_ms: float | None
     keep_concurrency: bool
-    on_end: Callable[[Recorded | BaseException], None]
+    on_end: Callable[[Any], None]  # gets a `Recorded` or an exception, or None after a pause
     has_timeout: Callable[[], bool]
-    keeps_worker: bool = False
+    keeps_worker: Callable[[], bool] = bool
     has_mail: bool | None = None  # whether its mailbox has a message; None: unknown
+    is_pause: bool = False  # it stands for a call that may not start while the task is paused
     has_yielded: bool = False  # to an outcome that might have cancelled it
 
     @property
@@ -204,7 +205,7 @@ class Waits:
         for wait in list(self._pending):
             self._end(wait, error())
 
-    def _end(self, wait: Pending, result: Recorded | BaseException) -> None:
+    def _end(self, wait: Pending, result: Recorded | BaseException | None) -> None:
         if wait in self._pending:
             self.withdraw(wait)
             wait.on_end(result)
@@ -223,6 +224,10 @@ class Waits:
             self._lend_slot(False)
 
     async def _advance(self) -> None:
+        is_paused = self._held.is_paused
+        if not is_paused and (resumed := [one for one in self._pending if one.is_pause]):
+            self._end(resumed[0], None)
+            return
         due = None if self.cancelling else self._first_due()
         may_receive = not self.cancelling and (due is None or due[1] is None)
         if may_receive and await self._receive():
@@ -231,11 +236,13 @@ class Waits:
             await self._finish(*due)
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
-        is_held_up = grace_s == 0 and (
-            any(one.keeps_worker for one in self._pending)
+        needs_worker = grace_s == 0 and (
+            any(one.keeps_worker() for one in self._pending)
             or self._has_timeout()
             or len(self._mailboxes()) > _MAX_NAMES
-            or self._handler.has_busy_lock()
+        )
+        is_held_up = (needs_worker and not is_paused) or (
+            grace_s == 0 and self._handler.has_busy_lock()
         )
         lingers = bool(grace_s) and len(self._pending) > _FEW_WAITS
         self._lend_slot(is_held_up or lingers)
@@ -245,7 +252,7 @@ class Waits:
         elif grace_s > 0:
             await self._nap(grace_s)
         elif not await self._handler.release_locks(suspends=True):
-            await self._suspend()
+            await self._suspend(briefly=needs_worker or any(one.is_pause for one in self._pending))
 
     def _has_timeout(self) -> bool:
         found = self._handler.has_timer_task() or any(one.has_timeout() for one in self._pending)
@@ -468,9 +475,10 @@ class Waits:
 
     # ---- suspension
 
-    async def _suspend(self) -> None:
+    async def _suspend(self, *, briefly: bool) -> None:
+        """A paused task suspends `briefly`, after which the cluster holds it."""
         waits = list(self._pending)
-        is_shared = len(waits) > 1 and self._held.claim.feature_level >= WAITS_LEVEL
+        is_shared = (briefly or len(waits) > 1) and self._held.claim.feature_level >= WAITS_LEVEL
         if is_shared:
             await self._note_deadlines()
             await self._flush()
@@ -486,6 +494,8 @@ class Waits:
             names = list(dict.fromkeys(name for wait in waits for name in wait.signals))
             names.sort(key=_rank if len(names) > _MAX_NAMES else _is_no_mailbox)
             left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
+            if briefly:
+                left_ms, keeps = 1, True
             if is_shared:
                 length = self._journal.length_read
                 request = Suspension("", self._marked(names[:_MAX_NAMES]), left_ms, keeps, length)
@@ -511,6 +521,15 @@ class Waits:
             waits_for = "1 ms" if await self._journal.in_order(request) is None else None
         finally:
             self._handler.release_calls(waits_for)
+
+    @property
+    def has_timer(self) -> bool:
+        """True if a wait of the handler has a deadline, and the attempt may last until then."""
+        claim = self._held.claim
+        limits_ms = filter(None, (claim.attempt_timeout_ms, claim.progress_timeout_ms))
+        end_ms = claim.cluster_time_ms + min(limits_ms, default=math.inf)
+        own = (one for one in self._pending if not one.slot.key.startswith(BACKOFF_KEY))
+        return any(one.deadline_ms is not None and one.deadline_ms < end_ms for one in own)
 
     @property
     def count(self) -> int:

@@ -201,9 +201,25 @@ async def cancel(
         str, typer.Option(metavar="TEXT", help="Reason to record with the task.")
     ] = "",
 ) -> None:
-    """Cancel an unfinished task."""
+    """Cancel an unfinished task, or a dead one that has pending cleanups."""
     async with cli.client() as client:
         state = await client.tasks.cancel(task_id, reason=reason)
+    report_state(cli, task_id, str(state))
+
+
+@remote(app, "pause")
+async def pause(cli: Remote, task_id: TaskId) -> None:
+    """Pause a task and its descendants. Running steps finish, and nothing new starts."""
+    async with cli.client() as client:
+        state = await client.tasks.pause(task_id)
+    report_state(cli, task_id, str(state) if cli.out.is_json else "paused")
+
+
+@remote(app, "resume")
+async def resume(cli: Remote, task_id: TaskId) -> None:
+    """Resume a paused task."""
+    async with cli.client() as client:
+        state = await client.tasks.resume(task_id)
     report_state(cli, task_id, str(state))
 
 

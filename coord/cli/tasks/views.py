@@ -70,6 +70,7 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"merged_into": task.merged_into} if task.merged_into else {}),
         **({"parked": task.parked} if task.parked else {}),
         **({"release": task.release} if task.release else {}),
+        **({"paused_by": task.paused_by} if task.paused_by else {}),
         **({"stop_error": task.stop_error} if task.stop_error else {}),
     }
 
@@ -145,6 +146,7 @@ def task_facts(
         "checkpoint": bytes_cell(task.checkpoint),
         "result": bytes_cell(task.result),
         "last error": Lines(task.last_error),
+        "paused by": task.paused_by,
         "stop error": Lines(task.stop_error),
         "submitted": moment(task.submitted_unix_ms),
         "finished": moment(task.finished_unix_ms),
@@ -166,6 +168,7 @@ def relatives_facts(found: Relatives) -> dict[str, object]:
     """Return the parent and the children of a task for people, a line for each child."""
     lines = [
         f"{'workflow ' if child.is_workflow else ''}{child.id} {child.state}"
+        + " (cleanup)" * child.cleanup
         for child in found.children
     ]
     if more := found.child_count - len(lines):

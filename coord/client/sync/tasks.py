@@ -54,6 +54,17 @@ class Tasks:
         next queued. Raises FailedPreconditionError (TASK_FINISHED) if the task has finished."""
         return self._loop.run(self._inner.set_priority(task_id, priority, timeout_ms=timeout_ms))
 
+    def pause(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
+        """Pause a task and its descendants, and return its state. Running steps finish, and nothing
+        new starts until `resume`. Raises FailedPreconditionError (TASK_FINISHED) if the task has
+        finished."""
+        return self._loop.run(self._inner.pause(task_id, timeout_ms=timeout_ms))
+
+    def resume(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
+        """End the pause of a task, if it has one, and return its state. The pause of an ancestor
+        still applies: see `Task.paused_by`."""
+        return self._loop.run(self._inner.resume(task_id, timeout_ms=timeout_ms))
+
     def approvals(
         self,
         task_id: str = "",

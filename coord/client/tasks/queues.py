@@ -41,6 +41,7 @@ PAUSE_QUEUE = ClientMethod(_SERVICE + "PauseQueue", pb.PauseQueueRequest, pb.Pau
 SET_PRIORITY = ClientMethod(
     "/coord.v1.Tasks/SetPriority", pb.SetTaskPriorityRequest, pb.SetTaskPriorityResponse
 )
+PAUSE_TASK = ClientMethod(_SERVICE + "Pause", pb.PauseTaskRequest, pb.PauseTaskResponse)
 SET_QUEUE = ClientMethod(_SERVICE + "SetQueue", pb.SetQueueRequest, pb.SetQueueResponse)
 DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.DeleteQueueResponse)
 CLEAR_CACHE = ClientMethod(_SERVICE + "ClearCache", pb.ClearCacheRequest, pb.ClearCacheResponse)
@@ -292,7 +293,7 @@ def _queue(info: pb.QueueInfo) -> QueueInfo:
 
 
 class TaskPriorities:
-    """The method of `Tasks` that moves a task within its queue."""
+    """The methods of `Tasks` that change when a task runs."""
 
     _core: ClientContext
 
@@ -309,3 +310,20 @@ class TaskPriorities:
             return pb.SetTaskPriorityRequest(header=header, task_id=task_id, priority=priority)
 
         return TaskState((await self._core.write(SET_PRIORITY, build, timeout_ms)).state)
+
+    async def pause(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
+        """Pause a task and its descendants, and return its state. Running steps finish, and nothing
+        new starts until `resume`. Raises FailedPreconditionError (TASK_FINISHED) if the task has
+        finished."""
+        return await self._pause(task_id, False, timeout_ms)
+
+    async def resume(self, task_id: str, *, timeout_ms: Duration | None = None) -> TaskState:
+        """End the pause of a task, if it has one, and return its state. The pause of an ancestor
+        still applies: see `Task.paused_by`."""
+        return await self._pause(task_id, True, timeout_ms)
+
+    async def _pause(self, task_id: str, resume: bool, timeout_ms: Duration | None) -> TaskState:
+        def build(header: common_pb2.RequestHeader) -> pb.PauseTaskRequest:
+            return pb.PauseTaskRequest(header=header, task_id=task_id, resume=resume)
+
+        return TaskState((await self._core.write(PAUSE_TASK, build, timeout_ms)).state)

@@ -63,6 +63,7 @@ from coord.client.types import (
     SubmittedTask,
     Task,
     TaskExplanation,
+    TaskHandle,
     TaskPage,
     TaskState,
     takes_task_options,
@@ -235,6 +236,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         on_trouble: Callable[[CoordError], object] | None = None,
         on_connected: Callable[[], object] | None = None,
         on_hold: Callable[[bool], object] | None = None,
+        on_pause: Callable[[TaskHandle, bool], object] | None = None,
     ) -> Work:
         """Return a stream that delivers up to `slots` tasks at a time:
 
@@ -252,7 +254,9 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         if not 1 <= slots <= MAX_SLOTS:
             raise ValueError(f"slots must be 1 to {MAX_SLOTS}, not {slots}")
         terms = WorkTerms(tuple(queues), slots, to_ms(lease_ttl_ms), worker)
-        work = Work(self._core, terms, on_lost, on_ending, on_trouble, on_connected, on_hold)
+        work = Work(
+            self._core, terms, on_lost, on_ending, on_trouble, on_connected, on_hold, on_pause
+        )
         self._works.add(work)
         return work
 

@@ -46,7 +46,8 @@ class Work(HeldTasks):
     task that will be revoked after a grace period because its workflow is stopping. `on_trouble` is
     called with the reason when the connection drops; the stream reconnects automatically.
     `on_connected` is called when a node accepts the worker. `on_hold` is called with True when the
-    cluster is on hold after a restore, and with False when it is resumed.
+    cluster is on hold after a restore, and with False when it is resumed. `on_pause` is called
+    with a task and True when it or an ancestor is paused, and with False when that pause ends.
     """
 
     def __init__(
@@ -58,6 +59,7 @@ class Work(HeldTasks):
         on_trouble: Callable[[CoordError], object] | None = None,
         on_connected: Callable[[], object] | None = None,
         on_hold: Callable[[bool], object] | None = None,
+        on_pause: Callable[[TaskHandle, bool], object] | None = None,
     ) -> None:
         super().__init__(core, self._ask)
         self._on_lost = on_lost
@@ -65,6 +67,8 @@ class Work(HeldTasks):
         self._on_trouble = on_trouble
         self._on_connected = on_connected
         self._on_hold = on_hold
+        self._on_pause = on_pause
+        self._pauses: dict[Key, bool] = {}  # not reported yet
         self._is_on_hold = False
         self._slots = Slots(terms.slots)
         told = Listener(
@@ -77,6 +81,7 @@ class Work(HeldTasks):
             self._know_leader,
             self._changed,
             self._know_hold,
+            self._know_pause,
         )
         self._link = WorkLink(core, terms, self._slots, told)
         self._admission = Admission(
@@ -125,6 +130,8 @@ class Work(HeldTasks):
         if (ending := self._endings.pop(key, None)) is not None:
             # The caller has to know the task first.
             asyncio.get_running_loop().call_soon(self._warn, ending)
+        if key in self._pauses:
+            asyncio.get_running_loop().call_soon(self._report_pause, key)
         return self._arrived.pop(key)
 
     async def _next_arrival(self) -> None:
@@ -326,6 +333,7 @@ class Work(HeldTasks):
 
     def _forget(self, key: Key) -> bool:
         """Forget a task that is not held any more. Return False if it was forgotten already."""
+        self._pauses.pop(key, None)
         self._emitter.forget(key)
         return self._leases.pop(key, None) is not None
 
@@ -379,6 +387,16 @@ class Work(HeldTasks):
             self._endings[key] = ending
         elif key in self._leases and self._on_ending is not None:
             self._on_ending(ending)
+
+    def _know_pause(self, key: Key, paused: bool) -> None:
+        if key in self._leases:
+            self._pauses[key] = paused
+        if key not in self._arrived and key not in self._loading:
+            self._report_pause(key)
+
+    def _report_pause(self, key: Key) -> None:
+        if key in self._pauses and self._on_pause is not None:
+            self._on_pause(TaskHandle(*key), self._pauses.pop(key))
 
     def _in_trouble(self, error: CoordError) -> None:
         if self._on_trouble is not None:

@@ -81,6 +81,7 @@ class Listener:
     leader: Callable[[int], None]  # a leader is known; with its term
     changed: Callable[[], None]  # `WorkLink.quiet` may have become true
     hold: Callable[[bool], None]  # whether the cluster is on hold
+    pause: Callable[[Key, bool], None]  # whether a task is paused
 
 
 @dataclass(frozen=True, slots=True)
@@ -357,6 +358,8 @@ class WorkLink:
             self._listener.lost(lost_task(lost))
         for ending in message.ending:
             self._listener.ending(ending_task(ending))
+        for one in message.pauses:
+            self._listener.pause((one.task_id, one.fencing_token), one.paused)
 
     async def _find_leader(self, stream: WorkStream, connection: Connection, address: str) -> None:
         """Move to the leader, if it can be reached from here."""

@@ -64,7 +64,7 @@ _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 _FORK_POINT_LEVEL: Final = 9
 _EFFECT_FILES_KEY: Final = "about effect files"  # begins the entry with the files of an effect
-_CLEANUP_KEY: Final = "$cleanup "  # begins the first entry of `ctx.on_exit`
+_CLEANUP_KEYS: Final = ("$cleanup ", "child $cleanup.")  # how the SDKs begin a registration
 _CHILDREN_LOOKED_AT: Final = 10_000  # a journal cannot record more calls
 _TEXTS: Final = {
     "after": "its journal has only {0} entries",
@@ -206,7 +206,7 @@ def _check_locks(source: Task, copied: list[Entry]) -> Rejected | None:
 
 def _check_cleanups(ctx: Context, source: Task, copied: list[Entry]) -> Rejected | None:
     for before, entry in enumerate(copied if ctx.level >= CONTROLS_LEVEL else ()):
-        if entry.key.startswith(_CLEANUP_KEY):
+        if entry.key.startswith(_CLEANUP_KEYS):
             return _refusal(source, "cleanup", str(before))
     return None
 

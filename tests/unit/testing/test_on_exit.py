@@ -1,0 +1,201 @@
+"""`ctx.on_exit`, judged by what the handlers have done."""
+
+import asyncio
+
+import pytest
+
+from agentnode import Agent, Context, PermanentError, TaskContext
+from coord.client import BulkAction, CoordError, TaskFilter, TaskState
+from coord.testing import crash_everywhere
+from tests.support.deployments import checked_cluster
+
+both_rules = pytest.mark.parametrize("strict", [False, True])
+
+
+class Shop:
+    def __init__(self, strict=True):  # noqa: C901
+        self.agent, self.log = Agent(queue="q", strict=strict), []
+        task, note = self.agent.task, self.log.append
+
+        async def use(name: str) -> None:
+            try:
+                await asyncio.sleep(100)
+            finally:
+                await asyncio.sleep(40)  # several leases
+                note(f"{name} stopped")
+
+        @task(total_timeout_ms=30_000, cache_ms=600_000)
+        async def give_back(ctx: Context, name: str) -> None:
+            await asyncio.sleep(1)
+            if name == "broken":
+                raise PermanentError("the provider is down")
+            note(f"{name} {ctx.exit_state}")
+
+        @task()
+        async def run(ctx: Context, plan: list[str]) -> None:
+            for at, action in enumerate(plan):
+                if action == "call":
+                    return await ctx.call(run, plan[at + 1 :])
+                if action == "restart":
+                    await ctx.restart(plan[at + 1 :])
+                elif action.startswith("start "):
+                    await ctx.start(run, action.split()[1:])
+                elif action == "flow":
+                    await ctx.start(flow, ["call", "use"])
+                elif action == "wait":
+                    await ctx.wait("go")
+                elif action == "use":
+                    await ctx.step(use, "work")
+                elif action == "fail":
+                    raise PermanentError("no")
+                else:
+                    await ctx.on_exit(give_back, action)
+            return None
+
+        @self.agent.workflow()
+        def flow(plan: list[str]):
+            return run.node(plan)
+
+        @task()
+        def plain(ctx: TaskContext) -> None:
+            ctx.on_exit(give_back, "a")
+            ctx.sleep(1_000)
+            ctx.wait("go")
+
+        self.run, self.flow, self.plain, self.give_back = run, flow, plain, give_back
+
+    async def started(self, cluster, *plan):
+        self.workers = cluster.work(self.agent)
+        handle = await self.run.submit(list(plan))
+        await cluster.advance(5)
+        return handle
+
+
+async def reasons(cluster, handle):
+    return (await cluster.client.tasks.explain(handle.task_id)).reasons
+
+
+@both_rules
+@pytest.mark.parametrize(
+    ("plan", "expected"),
+    [
+        (["a", "b", "a"], ["a completed", "b completed", "a completed"]),
+        (["a", "start use"], ["work stopped", "a completed"]),
+        (["start call use", "a"], ["work stopped", "a completed"]),
+        (["flow", "a"], ["work stopped", "a completed"]),
+        (["a", "restart", "use", "b"], ["work stopped", "b completed", "a completed"]),
+    ],
+)
+async def test_a_completed_run_cleans_up_after_its_work(strict, plan, expected):
+    async with checked_cluster() as cluster:
+        await (shop := Shop(strict)).started(cluster, *plan)
+        await cluster.advance(160)
+        assert shop.log == expected
+
+
+@pytest.mark.parametrize(
+    ("plan", "expected"),
+    [
+        (["a", "wait"], ["a cancelled"]),
+        (["a", "fail"], ["a cancelled"]),
+        (["a", "use"], ["work stopped", "a cancelled"]),
+        (["a", "call", "call", "use"], ["work stopped", "a cancelled"]),
+        (["a", "call", "b", "use"], ["work stopped", "b cancelled", "a cancelled"]),
+        (["a", "flow", "wait"], ["work stopped", "a cancelled"]),
+        (["a", "call", "call", "b", "fail"], ["b cancelled", "a cancelled"]),
+        (["a", "call", "start wait", "fail"], ["a cancelled"]),
+    ],
+)
+async def test_a_cancelled_run_cleans_up_after_its_work(plan, expected):
+    async with checked_cluster() as cluster:
+        handle = await (shop := Shop()).started(cluster, *plan)
+        assert "CLEANUP_PENDING" in await reasons(cluster, handle)
+        assert shop.log == []
+        await handle.cancel()
+        await cluster.advance(90)
+        assert shop.log == expected
+        with pytest.raises(CoordError, match="cannot be retried, because its cleanups"):
+            await cluster.client.tasks.retry(handle.task_id)
+
+
+@both_rules
+async def test_a_plain_handler_cleans_up_after_a_bulk_cancellation_in_a_full_queue(strict):
+    async with checked_cluster() as cluster:
+        cluster.work((shop := Shop(strict)).agent)
+        await cluster.client.queues.set("q", quota_tasks=1)
+        await shop.plain.submit()
+        await cluster.advance(60)
+        bulk = cluster.client.bulk
+        await bulk.apply(await bulk.plan(BulkAction.CANCEL, TaskFilter("q")))
+        await cluster.advance(5)
+        assert shop.log == ["a cancelled"]
+
+
+async def test_a_dead_run_can_be_retried_and_cleans_up_when_it_is_purged():
+    async with checked_cluster() as cluster:
+        handle = await (shop := Shop()).started(cluster, "a", "fail")
+        await cluster.client.tasks.retry(handle.task_id)
+        await cluster.advance(5)
+        assert shop.log == []
+        bulk = cluster.client.bulk
+        await bulk.apply(await bulk.plan(BulkAction.DELETE, TaskFilter("q")))
+        await cluster.advance(5)
+        assert shop.log == ["a dead"]
+
+
+async def test_a_failed_cleanup_is_shown_and_does_not_block_the_others():
+    async with checked_cluster() as cluster:
+        handle = await (shop := Shop()).started(cluster, "a", "broken")
+        assert shop.log == ["a completed"]
+        assert "CLEANUP_FAILED" in await reasons(cluster, handle)
+
+
+async def test_a_retried_parent_fails_if_its_child_has_cleaned_up():
+    async with checked_cluster() as cluster:
+        handle = await (shop := Shop()).started(cluster, "call", "a", "wait")
+        await handle.cancel()
+        await cluster.client.tasks.retry(handle.task_id)
+        await cluster.advance(60)
+        assert (await cluster.client.tasks.get(handle.task_id)).state is TaskState.DEAD
+        assert shop.log == ["a cancelled"]
+
+
+async def test_a_workflow_is_not_resumed_after_a_cleanup():
+    async with checked_cluster() as cluster:
+        cluster.work((shop := Shop()).agent)
+        await shop.flow.start(["a", "fail"], id="w")
+        await cluster.advance(5)
+        (dead,) = await cluster.client.tasks.list("q", [TaskState.DEAD])
+        await cluster.client.tasks.cancel(dead.task_id)
+        await cluster.advance(5)
+        assert shop.log == ["a dead"]
+        with pytest.raises(CoordError, match="cleanups"):
+            await cluster.client.workflows.redrive("w")
+
+
+@both_rules
+async def test_a_fork_cannot_share_a_cleanup(strict):
+    async with checked_cluster() as cluster:
+        handle = await Shop(strict).started(cluster, "a", "wait")
+        entries = await cluster.client.journal.read(handle.task_id)
+        with pytest.raises(CoordError, match="registered a cleanup"):
+            await cluster.client.tasks.fork(handle.task_id, after=len(entries))
+
+
+@pytest.mark.slow
+@both_rules
+async def test_a_crash_registers_no_second_cleanup(strict):
+    async def scenario(cluster):
+        await Shop(strict).started(cluster, "a")
+        await cluster.advance(60)
+        tasks = await cluster.client.tasks.list("q")
+        assert [one.state for one in tasks] == [TaskState.COMPLETED] * 2
+
+    await crash_everywhere(scenario)
+
+
+async def test_a_script_waits_for_its_cleanups():
+    async with checked_cluster():
+        shop = Shop()
+        await shop.agent.arun(shop.run, ["a", "b"])
+        assert shop.log == ["b completed", "a completed"]

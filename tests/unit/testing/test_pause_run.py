@@ -1,0 +1,163 @@
+"""Pausing and resuming one run."""
+
+import asyncio
+
+import pytest
+
+from agentnode import Agent, Context, Retry, TaskContext
+from coord.client import CoordError, TaskState
+from tests.support.deployments import checked_cluster
+
+both_rules = pytest.mark.parametrize("strict", [False, True])
+
+
+def application(strict=True):  # noqa: C901
+    agent, log = Agent(queue="q", strict=strict), []
+
+    async def work(name: str, seconds: int = 2) -> None:
+        log.append(name)
+        await asyncio.sleep(seconds)
+
+    async def flaky() -> None:
+        await work("b" if log else "a")
+        if len(log) == 1:
+            raise ConnectionError
+
+    @agent.task(max_attempts=1)
+    async def run(ctx: Context, shape: str) -> None:
+        async def both() -> None:
+            await ctx.step(work, "a")
+            async with asyncio.timeout(3):
+                await ctx.once(work, "b")
+
+        if shape == "child":
+            await ctx.call(run, "steps")
+        elif shape == "workflow":
+            await ctx.call(flow)
+        elif shape == "branches":
+            await asyncio.gather(both(), ctx.step(asyncio.sleep, 9), ctx.sleep(12_000))
+        elif shape == "lock":
+            async with ctx.lock("l"):
+                await both()
+        elif shape == "tries":
+            with ctx.retrying(Retry(3)):
+                await ctx.step(flaky)
+        elif shape == "signal":
+            await ctx.wait("go")
+            await both()
+        else:
+            await both()
+
+    @agent.workflow()
+    def flow():
+        return run.node("steps")
+
+    return agent, run, log
+
+
+@both_rules
+@pytest.mark.parametrize("shape", ["steps", "child", "workflow", "branches", "lock", "tries"])
+async def test_running_steps_finish_and_nothing_new_starts(strict, shape):
+    agent, run, log = application(strict)
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle, tasks = await run.submit(shape), cluster.client.tasks
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(60)
+        assert log == ["a"]
+        found = {(one.state, one.paused_by) for one in await tasks.list("q")}
+        assert found == {(TaskState.SUSPENDED, handle.task_id)}
+        reasons = (await tasks.explain(handle.task_id)).reasons
+        assert (reasons[0], "HOLDS_LOCK" in reasons) == ("PAUSED", shape == "lock")
+        await handle.resume()
+        await handle.result()
+        assert log == ["a", "b"]
+        assert {one.attempt for one in await tasks.list("q")} == {1}
+        cluster.check_replays()
+
+
+async def test_a_resume_reaches_a_branch_while_another_step_still_runs():
+    agent, run, log = application()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle = await run.submit("branches")
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(5)
+        await handle.resume()
+        await cluster.advance(1)
+        assert log == ["a", "b"]
+        await handle.result()
+
+
+async def test_a_paused_run_keeps_its_signals():
+    agent, run, log = application()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle = await run.submit("signal")
+        await cluster.advance(1)
+        await handle.pause()
+        await handle.signal("go")
+        await cluster.advance(10)
+        assert log == []
+        await handle.resume()
+        await handle.result()
+        with pytest.raises(CoordError, match="already COMPLETED"):
+            await handle.pause()
+
+
+async def test_a_paused_run_keeps_its_concurrency_key_until_it_is_cancelled():
+    agent, run, log = application()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        first, second = [await run.options(concurrency_key="k").submit("steps") for _ in "12"]
+        await cluster.advance(1)
+        await first.pause()
+        await cluster.advance(30)
+        assert log == ["a"]
+        await first.cancel()
+        await second.result()
+
+
+async def test_a_child_stays_paused_when_its_parent_is_resumed():
+    agent, run, log = application()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle, tasks = await run.submit("child"), cluster.client.tasks
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(5)
+        child = (await tasks.list("q"))[1].task_id
+        await tasks.pause(child)
+        await handle.resume()
+        await cluster.advance(5)
+        assert log == ["a"]
+        await tasks.resume(child)
+        await handle.result()
+
+
+@both_rules
+async def test_a_plain_handler_is_paused_between_two_tries(strict):
+    agent, log = Agent(queue="q", strict=strict), []
+
+    def flaky() -> None:
+        log.append("try")
+        if len(log) == 1:
+            raise ConnectionError
+
+    @agent.task(max_attempts=1)
+    def run(ctx: TaskContext) -> None:
+        with ctx.retrying(Retry(3, 400)):
+            ctx.step(flaky)
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle = await run.submit()
+        await cluster.advance(0.1)
+        assert await handle.pause() is TaskState.CLAIMED
+        await cluster.advance(30)
+        assert log == ["try"]
+        assert await handle.resume() is TaskState.READY
+        await handle.result()
+        assert log == ["try"] * 2
