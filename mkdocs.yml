@@ -129,6 +129,7 @@ nav:
           - reference/chat.md
           - reference/testing.md
           - reference/worker.md
+          - reference/process-changes.md
           - reference/serialization.md
           - reference/exec-protocol.md
           - reference/scheduling.md

@@ -24,33 +24,45 @@ _WAITING: Final = ("concurrent.futures._base", "queue")
 _SEND: Final = "_send_single_request"
 
 _Wrap = Callable[[Any], Any]
-_wrapped: Final[set[tuple[type, str]]] = set()
+_wrapped: Final[set[tuple[type, str, str]]] = set()
 _wrapping: Final = threading.Lock()
 _watched: Final = threading.local()
 
 
 def _wrap_once(kind: type, name: str, wrap: _Wrap) -> None:
-    if (kind, name) in _wrapped:
+    if (key := (kind, name, wrap.__qualname__)) in _wrapped:
         return
     with _wrapping:
-        if not hasattr(original := getattr(kind, name), "wrapped_by_agentnode"):
+        original = getattr(kind, name)
+        applied = getattr(original, "wrapped_by_agentnode", ())  # a subclass inherits these
+        if wrap.__qualname__ not in applied:
             wrapper = functools.wraps(original)(wrap(original))
-            vars(wrapper)["wrapped_by_agentnode"] = True
+            vars(wrapper)["wrapped_by_agentnode"] = (*applied, wrap.__qualname__)
             setattr(kind, name, wrapper)
-        _wrapped.add((kind, name))
+        _wrapped.add(key)
 
 
 def wrap_http_clients(blocking: _Wrap, asynchronous: _Wrap) -> None:
     """Wrap the method that sends one request in `httpx` and `httpx2`, if they are loaded."""
     for library in map(sys.modules.get, ("httpx", "httpx2")):
-        if library and hasattr(getattr(library, "AsyncClient", None), _SEND):
-            _wrap_once(library.Client, _SEND, blocking)
-            _wrap_once(library.AsyncClient, _SEND, asynchronous)
+        for name, wrap in ("Client", blocking), ("AsyncClient", asynchronous):
+            kind = getattr(library, name, None)
+            if isinstance(kind, type) and hasattr(kind, _SEND):  # a test may have replaced it
+                _wrap_once(kind, _SEND, wrap)
 
 
 def is_wrapped_http_client(client: object) -> bool:
     """Return whether the requests of a client pass through such a wrapper."""
     return hasattr(getattr(client, _SEND, None), "wrapped_by_agentnode")
+
+
+def sign_again(request: Any) -> Any:
+    """Renew the AWS signature of the request that a client of `anthropic` or `openai` is sending,
+    because it expires after five minutes. An async client returns an awaitable."""
+    for frame in frames_from(sys._getframe(1)) if "x-amz-date" in request.headers else ():
+        if module_of(frame).endswith("._base_client") and frame.f_locals.get("request") is request:
+            return frame.f_locals["self"]._prepare_request(request)
+    return None
 
 
 def watch_timeouts(on_timeout: Callable[[str, str], None]) -> None:

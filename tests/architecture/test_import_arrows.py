@@ -557,7 +557,8 @@ def depth(package: str, module: str) -> int:
     if module in ENTRY_POINTS:
         return -1
     order, folder = FOLDER_ORDER[package], module.removeprefix(f"{package}.").split(".")[0]
-    return order.index(folder) if folder in order else len(order) - 1
+    of_loose_modules = "base" if "base" in order else order[-1]
+    return order.index(folder if folder in order else of_loose_modules)
 
 
 def upward_imports(package: str, module: str, imported: Iterable[str]) -> list[str]:
