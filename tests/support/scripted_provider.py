@@ -10,6 +10,7 @@ from typing import Any
 import httpx2
 import openai
 
+from agentnode import Agent
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import Ways
 from tests.support.provider_formats import respond
@@ -62,3 +63,11 @@ class Provider:
             headers["content-encoding"] = "gzip"
         body = content(pieces, action == "hang")
         return self._library.Response(200, headers=headers, content=body)
+
+
+async def start(cluster: Any, handler: Any, *, strict: bool = True, **options: Any) -> Any:
+    """Run a handler as the only task of a new agent, and return its handle."""
+    agent = Agent(strict=strict)
+    task = agent.task(name="work", **options)(handler)
+    cluster.work(agent)
+    return await task.submit()

@@ -12,16 +12,18 @@ from __future__ import annotations
 import functools
 import itertools
 import json
+import operator
 import re
 from collections.abc import Callable, Iterator, Mapping
-from types import FunctionType
-from typing import Any, Final, Protocol
+from types import FunctionType, UnionType
+from typing import Any, Final, Protocol, Union, get_args, get_origin
 
 from agentnode.base.outcome import text_of
 from agentnode.base.ports import JournalEntry
 from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
+from agentnode.interpreter.functions import captured_names, code_object
 from coord.client.serializer.annotations import annotation_of, written_annotations
 from coord.client.serializer.dropping import dropped_fields, renamed_fields, without_dropped
 from coord.client.serializer.plain import to_json
@@ -35,6 +37,11 @@ _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
 _MISMATCH_START: Final = b'{"$mismatch":['
 _MISMATCH_BYTES: Final = len(_MISMATCH_START)
 _MAX_CACHED: Final = 1_024
+_STREAM: Final = (
+    "{!r} returns a stream, which cannot be recorded. Write a function that opens the stream,"
+    " passes each piece of text to ctx.emit, and returns the whole text. Make that function the"
+    " step, as in ctx.step(ask, messages): see docs/guides/costs.md"
+)
 
 # Both are keyed by the identity of objects that their values keep alive.
 _value_types: dict[int, ValueType] = {}
@@ -55,6 +62,7 @@ class _Call(Protocol):
 def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
     """Return an outcome as it is stored, and as every run will see it, which may be `MISMATCH`.
     Raises PermanentError if it cannot be stored."""
+    _refuse_stream(call, value)
     returns, name = call.returns, call.identity
     if isinstance(value, bytes):
         data = encode_outcome(value, returns, name)
@@ -79,6 +87,7 @@ def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
 def exact_round_trip(call: _Call, value: Any) -> tuple[bytes, Any]:
     """Do the same for a function without an annotation. Its value is a `MISMATCH` unless it comes
     back equal, except that a tuple becomes a list."""
+    _refuse_stream(call, value)
     value = [*value] if hasattr(value, "__next__") else value
     data = encode_outcome(value, Any, call.identity)
     seen = stored(data)
@@ -204,7 +213,8 @@ def _read_mismatch(data: bytes, returns: Any, name: str) -> Any:
             problem = text_of(error)
     raise PermanentError(
         f"the outcome of {name!r} does not match its return annotation: {problem}. The value is"
-        " recorded, so a retry with a corrected annotation uses it"
+        " recorded, so a retry with a corrected annotation uses it. If the function is a"
+        " library's, call it from a step of your own that returns what you need"
     )
 
 
@@ -232,11 +242,11 @@ def return_type(function: Callable[..., Any], name: str) -> Any:
     written = written_annotations(one).get("return", Any)
     if written is Any:
         return Any
-    source = getattr(one, "__code__", one)
+    source = code_object(one) or one
     key = id(source), id(written)
     known = _return_types.get(key)
     if known is None:
-        if set(re.findall(r"\w+", str(written))).intersection(getattr(source, "co_freevars", ())):
+        if set(re.findall(r"\w+", str(written))).intersection(captured_names(one)):
             return _resolved(one, name)  # each run of the enclosing function has its own classes
         if len(_return_types) >= _MAX_CACHED:
             _return_types.clear()
@@ -249,9 +259,38 @@ def _resolved(one: Any, name: str) -> Any:
         found = annotation_of(one, "return")
         if found in (bytes, type(None)):
             return Any
-        ValueType(found).check()
+        return _storable(found, name)
     except UNUSABLE as error:
         raise PermanentError(
             f"the return annotation of {name!r} cannot be used: {text_of(error)}"
         ) from None
-    return found
+
+
+def _storable(annotation: Any, name: str) -> Any:
+    """Remove the streams from an annotation. A model client's method declares that it returns a
+    response or a stream, and its arguments decide which."""
+    try:
+        ValueType(annotation).check()
+    except UNUSABLE:
+        is_union = get_origin(annotation) in (Union, UnionType)
+        members = get_args(annotation) if is_union else [annotation]
+        if not (others := [one for one in members if not _is_stream(get_origin(one) or one)]):
+            raise PermanentError(_STREAM.format(name)) from None
+        ValueType(annotation := functools.reduce(operator.or_, others)).check()
+    return annotation
+
+
+def _is_stream(kind: Any) -> bool:
+    is_manager = getattr(kind, "__name__", "").endswith("StreamManager")
+    return is_manager or hasattr(kind, "__anext__") or hasattr(kind, "__next__")
+
+
+def _refuse_stream(call: _Call, value: object) -> None:
+    """An ordinary iterator is stored as a list, unless the call declares a single response."""
+    is_iterator = hasattr(value, "__next__")
+    if _is_response(call.returns) if is_iterator else hasattr(value, "__anext__"):
+        raise PermanentError(_STREAM.format(call.span_name))
+
+
+def _is_response(returns: Any) -> bool:
+    return "root" not in getattr(returns, "model_fields", ["root"])  # a RootModel may be a list

@@ -71,9 +71,10 @@ class MistakeRules(RunState):
         """An effect has happened, so its outcome is recorded together with the mistake."""
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
-            " the new value and apply it in the handler, or keep state that does not belong to the"
-            " run in a global variable, and reach it from a module-level function instead of"
-            " passing or binding it. Do that also for a shared object that another run may change"
+            " the new value and apply it in the handler. If a library makes the change, call it"
+            " from a step of your own that gives it a copy.deepcopy of the value. Keep state that"
+            " does not belong to the run, or that other runs change, in a global variable, and"
+            " reach it from a module-level function instead of passing or binding it"
         )
         if self.branches.has_other_threads:
             text += ". If another thread has changed it meanwhile, give the call a copy"
