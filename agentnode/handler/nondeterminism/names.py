@@ -5,15 +5,17 @@ from __future__ import annotations
 import ast
 import functools
 import inspect
+import itertools
 import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from types import ClassMethodDescriptorType, FunctionType, MethodType, ModuleType
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from agentnode.handler.current import current_context
 from agentnode.interpreter.functions import captured_by, captured_names, globals_of, place_of
-from agentnode.interpreter.source import Definition
+from agentnode.interpreter.source import Definition, definition_of
+from coord.client.serializer.annotations import written_annotations
 
 CONTEXT: Final = object()  # stands for the handler's context
 _CONTEXT_TYPES: Final = ("Context", "TaskContext", "AsyncTaskContext")
@@ -21,9 +23,10 @@ _MAX_ALIASES: Final = 8  # in a chain of assignments
 
 
 class Instance(NamedTuple):
-    """Stands for an object that the function creates."""
+    """Stands for an object that the function creates, or that is annotated with a class."""
 
     of: type
+    made_by: tuple[Function, ast.Call] | None = None
 
 
 class Function:
@@ -48,6 +51,18 @@ class Function:
     def bind(self, name: str, value: object) -> None:
         """Declare what a parameter refers to."""
         self._bindings[name] = [value]
+
+    def infer_parameters(self, made_by: tuple[Function, ast.Call] | None, depth: int = 0) -> None:
+        """Bind the unknown parameters to the arguments of a call, or else to their annotations."""
+        given = arguments_of(self, made_by[1].args, made_by[1].keywords) if made_by else {}
+        for one in self.parameters:
+            found = (
+                made_by[0].resolve(given[one.arg], depth) if made_by and one.arg in given else None
+            )
+            if found is None and one.annotation is not None:
+                found = _instance_of(self.resolve(one.annotation, depth))
+            if self._bindings[one.arg][0] is None:
+                self._bindings[one.arg][0] = found
 
     @property
     def takes_context(self) -> bool:
@@ -115,14 +130,17 @@ class Function:
             case ast.Name():
                 return self._look_up(node.id, depth)
             case ast.Attribute():
-                return member(self.resolve(node.value, depth), node.attr)
+                owner = self.resolve(node.value, depth)
+                if (found := member(owner, node.attr)) is None and type(owner) is Instance:
+                    return _attribute_of(owner, node.attr, depth + 1)
+                return found
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.Lambda():
                 return Function(node, self)
             case ast.Call():
                 called = self.resolve(node.func, depth)
                 if called is current_context:
                     return CONTEXT
-                return Instance(called) if issubclass(type(called), type) else None  # type: ignore[arg-type]
+                return Instance(called, (self, node)) if issubclass(type(called), type) else None  # type: ignore[arg-type]
         return None
 
     def _look_up(self, name: str, depth: int) -> object:
@@ -137,6 +155,34 @@ class Function:
         return (captured_by(outer) if name in captured_names(outer) else globals_of(outer)).get(
             name
         )
+
+
+def arguments_of(
+    called: Function, args: list[ast.expr], keywords: list[ast.keyword]
+) -> dict[str, ast.expr]:
+    """Return the expression for each parameter, as far as the call shows it."""
+    names = [one.arg for one in called.parameters][called.owner is not None :]
+    known = itertools.takewhile(lambda one: not isinstance(one, ast.Starred), args)
+    by_name = {one.arg: one.value for one in keywords if one.arg and one.arg in names}
+    return dict(zip(names, known, strict=False)) | by_name
+
+
+def _instance_of(kind: Any) -> Instance | None:
+    return Instance(kind) if issubclass(type(kind), type) else None
+
+
+def _attribute_of(owner: Instance, name: str, depth: int) -> object:
+    """Return what `__init__` assigns to an attribute, or what the class annotates it with."""
+    init = member(owner.of, "__init__")
+    if type(init) is FunctionType and (node := definition_of(init)) is not None:
+        function = Function(node, init, owner)
+        function.infer_parameters(owner.made_by, depth)
+        for one in function.assigned_to(f"self.{name}"):
+            found = function.resolve(one, depth)
+            return _instance_of(found) or found
+    kind = written_annotations(owner.of).get(name)
+    module = sys.modules.get(owner.of.__module__)
+    return _instance_of(member(module, kind) if type(kind) is str else kind)
 
 
 def member(owner: object, name: str) -> object:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import ast
 import asyncio
 import functools
-import itertools
 from collections.abc import Mapping
 from typing import Final, NamedTuple, cast
 
@@ -20,7 +19,7 @@ from agentnode.handler.nondeterminism.application import (
     is_passed_to_step,
 )
 from agentnode.handler.nondeterminism.mutations import mutations_of
-from agentnode.handler.nondeterminism.names import CONTEXT, Function, member
+from agentnode.handler.nondeterminism.names import CONTEXT, Function, arguments_of, member
 from agentnode.handler.registry import Handler, Registry
 
 _CHECKPOINTS: Final = ("checkpoint", "checkpoint_json", "save_checkpoint")
@@ -123,7 +122,7 @@ class _Scan:
             )
             self._add(site, f"{text}. Use ctx.start or ctx.call, or {remedy}")
         elif (helper := self._application.source_of(function.resolve(call.func))) is not None:
-            for name, value in _arguments(helper, call.args, call.keywords).items():
+            for name, value in arguments_of(helper, call.args, call.keywords).items():
                 if function.resolve(value) is CONTEXT:
                     helper.bind(name, CONTEXT)
             is_async = isinstance(helper.node, ast.AsyncFunctionDef)
@@ -147,7 +146,9 @@ class _Scan:
             return
         if isinstance(step.node, ast.Lambda) and not (has_key or is_effect):
             self._add(site, 'a step is a lambda without a key. Pass key="...", or a named function')
-        given = {name: (caller, one) for name, one in _arguments(step, args[1:], keywords).items()}
+        given = {
+            name: (caller, one) for name, one in arguments_of(step, args[1:], keywords).items()
+        }
         for one in mutations_of(step, given, self._application):
             change = _Site(step, one.node)
             is_certain = one.is_certain and not (
@@ -182,16 +183,6 @@ def _context_attribute(function: Function, node: ast.AST) -> str:
         case ast.Attribute(value=owner, attr=name) if function.resolve(owner) is CONTEXT:
             return name
     return ""
-
-
-def _arguments(
-    called: Function, args: list[ast.expr], keywords: list[ast.keyword]
-) -> dict[str, ast.expr]:
-    """Return the expression for each parameter, as far as the call shows it."""
-    names = [one.arg for one in called.parameters][called.owner is not None :]
-    known = itertools.takewhile(lambda one: not isinstance(one, ast.Starred), args)
-    by_name = {one.arg: one.value for one in keywords if one.arg and one.arg in names}
-    return dict(zip(names, known, strict=False)) | by_name
 
 
 def _missing_key(function: Function, call: ast.Call) -> str:

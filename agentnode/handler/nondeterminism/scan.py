@@ -1,11 +1,13 @@
 """The search for handlers that read the clock or a random source outside their steps.
 
-It reads the source of a handler, and of the user's functions that it calls directly. A function
-that is only passed on, as to `ctx.step`, is not followed. When in doubt, it reports nothing."""
+It reads the source of a handler, and of the user's functions that it runs, including methods and
+callbacks. A function that is passed to `ctx.step`, or to a library that may make it a step, is not
+followed. When in doubt, it reports nothing."""
 
 from __future__ import annotations
 
 import ast
+import asyncio
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -19,6 +21,7 @@ from agentnode.handler.nondeterminism.application import (
 from agentnode.handler.nondeterminism.names import (
     CONTEXT,
     Function,
+    member,
 )
 from agentnode.handler.nondeterminism.sources import SECRET, replacement_for
 from agentnode.handler.registry import Handler, Registry
@@ -27,6 +30,13 @@ _SHOWN_PLACES: Final = 5
 # A value that only reaches these functions cannot change the path of a replay.
 _SINKS: Final = frozenset(
     {"print", "debug", "info", "warning", "error", "exception", "critical", "observe", "sleep"}
+)
+_CALL_BACK: Final = ("map", "filter", "sorted", "sort", "min", "max", "reduce", "to_thread")
+_TIMEOUT: Final = (
+    "{}: handler {!r} waits for an event or a queue with an asyncio timeout. Its expiry is not"
+    " recorded, so each replay waits that long again, which stalls the run. Race the wait against"
+    " ctx.sleep instead: make each a task, await asyncio.wait(tasks,"
+    " return_when=asyncio.FIRST_COMPLETED), and cancel the other task"
 )
 
 
@@ -37,7 +47,7 @@ class _Read(NamedTuple):
 
 
 def nondeterminism_warnings(registry: Registry) -> list[str]:
-    """Return one warning for each handler that makes durable calls, and reads the clock or a random
+    """Return the warnings for handlers that make durable calls, and depend on the clock or a random
     source outside them."""
     found = []
     for handler in registry:
@@ -45,13 +55,15 @@ def nondeterminism_warnings(registry: Registry) -> list[str]:
             scan = _Scan(handler)
         except Exception as error:  # an unusual program must not keep its worker from starting
             get_logger("agentnode").debug("handler not scanned", type=handler.name, error=error)
-        else:
-            found += [_warning(handler, scan.reads)] if scan.reads and scan.is_durable else []
+            continue
+        if scan.is_durable:
+            found += [_warning(handler, scan.reads)] if scan.reads else []
+            found += [_TIMEOUT.format(one, handler.name) for one in scan.timeouts if handler.strict]
     return found
 
 
 def _warning(handler: Handler, reads: list[_Read]) -> str:
-    first, *others = reads
+    first, *others = dict.fromkeys(reads)
     awaited = "await " if handler.is_async else ""
     remedy = f"Use `{awaited}ctx.{first.replacement}()`, or move the call into a step"
     if first.replacement == SECRET:
@@ -71,33 +83,43 @@ class _Scan:
 
     def __init__(self, handler: Handler) -> None:
         self.reads: list[_Read] = []
+        self.timeouts: dict[str, None] = {}  # their places
         self.is_durable = False
-        self._seen: set[ast.AST] = set()
+        self._seen: set[tuple[ast.AST, ast.Call | None]] = set()
         self._application = application = Application(handler)
         if application.entry is not None:
             self._visit(application.entry)
 
-    def _visit(self, function: Function) -> None:
-        if function.node in self._seen or len(self._seen) >= MAX_FUNCTIONS:
+    def _visit(self, function: Function, made_by: tuple[Function, ast.Call] | None = None) -> None:
+        has_callback = made_by and any(map(self._application.source_of, _arguments(*made_by)))
+        key = function.node, made_by[1] if made_by and has_callback else None
+        if key in self._seen or len(self._seen) >= MAX_FUNCTIONS:
             return
-        self._seen.add(function.node)
-        parents = function.parents
-        self.is_durable |= any(self._durable_uses(function, parents))
+        self._seen.add(key)
+        function.infer_parameters(made_by)
+        self.is_durable |= any(self._durable_uses(function, function.parents))
         for node in function.nodes:
-            if not isinstance(node, ast.Call):
-                continue
-            called = function.resolve(node.func)
-            replacement = replacement_for(called, len(node.args) + len(node.keywords))
-            if replacement:
-                if not _is_only_reported(node, function, parents):
-                    place = f"{function.file}:{node.lineno}"
-                    self.reads.append(_Read(ast.unparse(node.func), place, replacement))
-            elif (helper := self._application.source_of(called)) is not None:
-                is_async = isinstance(helper.node, ast.AsyncFunctionDef)
-                if is_async and is_passed_to_step(node, parents):
-                    continue
-                if _gets_context(node, function) or not _is_only_reported(node, function, parents):
-                    self._visit(helper)
+            if isinstance(node, ast.Call):
+                self._visit_call(function, node)
+
+    def _visit_call(self, function: Function, node: ast.Call) -> None:
+        parents, place = function.parents, f"{function.file}:{node.lineno}"
+        called, source_of = function.resolve(node.func), self._application.source_of
+        if _is_unrecorded_timeout(called, node, function):
+            self.timeouts[place] = None
+        if not _gets_context(node, function) and _is_only_reported(node, function, parents):
+            return
+        if replacement := replacement_for(called, len(node.args) + len(node.keywords)):
+            self.reads.append(_Read(ast.unparse(node.func), place, replacement))
+        elif (helper := source_of(called)) is not None:
+            is_async = isinstance(helper.node, ast.AsyncFunctionDef)
+            if not (is_async and is_passed_to_step(node, parents)):
+                self._visit(helper, (function, node))
+        elif not (called is asyncio.to_thread and is_passed_to_step(node, parents)):
+            calls_back = ast.unparse(node.func).rpartition(".")[2] in _CALL_BACK
+            callbacks = _arguments(function, node) if calls_back else []
+            for one in filter(None, map(source_of, [*callbacks, member(called, "__post_init__")])):
+                self._visit(one)
 
     def _durable_uses(self, function: Function, parents: dict[ast.AST, ast.AST]) -> Iterator[bool]:
         """Yield whether each use of the context may be a durable call. One that is stored or passed
@@ -116,9 +138,21 @@ class _Scan:
                 yield not isinstance(user.targets[0], ast.Name)
 
 
+def _arguments(function: Function, call: ast.Call) -> list[object]:
+    return [*map(function.resolve, [*call.args, *(one.value for one in call.keywords)])]
+
+
 def _gets_context(call: ast.Call, function: Function) -> bool:
-    arguments = [*call.args, *(one.value for one in call.keywords)]
-    return any(function.resolve(one) is CONTEXT for one in arguments)
+    return any(one is CONTEXT for one in _arguments(function, call))
+
+
+def _is_unrecorded_timeout(called: object, call: ast.Call, function: Function) -> bool:
+    """Return whether a call puts a timeout on `event.wait()` or `queue.get()`."""
+    inside: list[ast.AST] = [*call.args[:1]] if called is asyncio.wait_for else []  # noqa: TID251
+    if called is asyncio.timeout and isinstance(item := function.parents[call], ast.withitem):
+        block = ast.walk(function.parents[item])
+        inside = [one.value for one in block if isinstance(one, ast.Await)]
+    return any(ast.unparse(one).endswith((".wait()", ".get()")) for one in inside)
 
 
 def _is_only_reported(
