@@ -3,7 +3,8 @@
 A request that is refused waits briefly, because other requests may only have reserved the rest of
 the budget. Then its step is postponed and the task suspends; the cluster does not resume it until
 the budget has room (`coord.core.tasks.attempts.hard_budgets`). A request whose step cannot start
-over waits in place, and lends its worker's slot to other tasks."""
+over waits in place, and lends its worker's slot to other tasks. So does one whose handler has a
+timer, which could not resume the task."""
 
 from __future__ import annotations
 
@@ -126,15 +127,19 @@ class Admission:
     def _is_discarded(self) -> bool:
         return self._step is not None and self._step.is_discarded
 
-    async def _wait_for(self, refused: str) -> None:
+    def _postpone_if_possible(self, refused: str) -> None:
         ctx, is_alone = self._ctx, all(one._step is not self._step for one in self._admitted)
-        if is_alone and can_postpone(ctx) and not self._is_discarded:
+        if is_alone and can_postpone(ctx) and not (self._is_discarded or ctx._run.waits.has_timer):
             reason = (
                 f"hard budget {refused!r} is spent or reserved: raise it, or wait for its reset"
             )
             postpone(ctx, reason, wait=self._until_room)
-        with ctx._services.lend_slot(ctx._held):
+
+    async def _wait_for(self, refused: str) -> None:
+        self._postpone_if_possible(refused)
+        with self._ctx._services.lend_slot(self._ctx._held):
             while refused and not self._is_discarded:
+                self._postpone_if_possible(refused)
                 for one in tuple(self._admitted):
                     one.on_blocking()
                 refused = await self._ask(_IN_PLACE_MS, refused)
@@ -166,7 +171,7 @@ class Admission:
         probe, pause_ms = Admission(self._ctx, self._costs), _RECHECK_MS[0]
         try:
             await suspend((), pause_ms)
-            while await probe._ask(0):
+            while not self._ctx._run.waits.has_timer and await probe._ask(0):
                 await suspend((), pause_ms := backoff(pause_ms, _RECHECK_MS[1]))
         except asyncio.CancelledError:
             self._withdraw()

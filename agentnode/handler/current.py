@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from contextvars import ContextVar
 from functools import partial
+from typing import Any
 
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.execution.run import Run
@@ -38,3 +39,15 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
 def _stop_for_doubt(run: Run, text: str) -> None:
     if not run.has_ended:  # a background task may outlive the handler
         run.doubt("value", text)
+
+
+def checking_requests(send: Any) -> Any:
+    """Wrap the method that sends an HTTP request, so that the current run can stop the request.
+    This must enclose any wrapper that would count the request as sent."""
+
+    def wrapper(client: Any, request: Any) -> Any:
+        if (context := current_handler.get()) is not None:
+            context._run.before_request(request)
+        return send(client, request)
+
+    return wrapper

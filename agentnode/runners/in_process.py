@@ -40,7 +40,7 @@ from agentnode.base.spending import metered_budgets
 from agentnode.base.work.activity import current_activity, current_work
 from agentnode.errors import PayloadMismatchError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
-from agentnode.handler.current import set_current_context
+from agentnode.handler.current import checking_requests, set_current_context
 from agentnode.handler.messages import settle_messages
 from agentnode.handler.parenthood import as_parent
 from agentnode.handler.registry import (
@@ -54,6 +54,7 @@ from agentnode.handler.registry import (
 from agentnode.handler.results import Result
 from agentnode.handler.rules import new_run
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
+from agentnode.interpreter.patches import wrap_http_clients
 from agentnode.replay.calls.generated import read_stably, read_stably_blocking
 from agentnode.replay.execution.branches import HANDLER_THREAD
 from agentnode.replay.execution.run import Run
@@ -61,6 +62,7 @@ from agentnode.replay.execution.unreadable import may_drop
 from agentnode.replay.journal.inputs.recorder import INPUTS_LEVEL
 from agentnode.runners import sentinels
 from agentnode.runners.fingerprint import fingerprint_of
+from agentnode.runners.incidents import outlast_incident
 from agentnode.runners.leftovers import warn_of_leftovers
 from agentnode.sdk.middleware.attempts import AroundAttempt
 from agentnode.sdk.middleware.chain import blocking
@@ -175,6 +177,8 @@ def note_handlers(registry: Registry) -> None:
 
 def run_handler(handler: Handler, run: Run) -> Coroutine[Any, Any, Outcome]:
     """Run one attempt of a handler: see `Runner.run`."""
+    if handler.strict:
+        wrap_http_clients(checking_requests, checking_requests)
     return (_run_coroutine if handler.is_async else _run_in_thread)(handler, run)
 
 
@@ -267,7 +271,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
         outcome = Stopped() if is_stopped else _outcome_of(error, handler, run)
     finally:
         _end_a_fork(process)
-    return await _finish(run, outcome if around is None else await around.exit(outcome))
+    return await _finish(handler, run, outcome if around is None else await around.exit(outcome))
 
 
 async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
@@ -278,9 +282,12 @@ async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) 
     return run
 
 
-async def _finish(run: Run, outcome: Outcome) -> Outcome:
+async def _finish(handler: Handler, run: Run, outcome: Outcome) -> Outcome:
     run.held.has_handler_ended = True
+    error = run.error
     outcome = await run.finish(outcome)
+    if error is not None and isinstance(outcome, Failed):
+        outcome = await outlast_incident(handler, run, error, outcome)
     may_lose = run.has_received or run.unsent or isinstance(outcome, Restarted)
     return await settle_messages(run, outcome) if may_lose else outcome
 
@@ -372,7 +379,7 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
         if run.files is not None and not held.activity.unfinished():
             run.files.discard()
         raise
-    return await _finish(run, outcome)
+    return await _finish(handler, run, outcome)
 
 
 async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:

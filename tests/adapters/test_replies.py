@@ -97,12 +97,10 @@ def test_geminis_searches_are_priced() -> None:
 def test_the_estimate_ignores_attachments_and_generous_limits() -> None:
     messages = [{"content": "word " * 800}, {"image": "A" * 1_000_000}]
     body = json.dumps({"model": "m", "messages": messages, "max_tokens": 64_000})
-    prompt, _ = read_prompt("/v1/messages", SimpleNamespace(content=body, stream=None))
+    url = SimpleNamespace(path="/v1/messages")
+    prompt, _ = read_prompt(SimpleNamespace(url=url, content=body, stream=None))
     assert prompt.estimate == (2_001, 500)
-    assert (
-        read_prompt("/v1/messages", SimpleNamespace(content='{"content": "Hi"}', stream=None))
-        is None
-    )
+    assert read_prompt(SimpleNamespace(url=url, content='{"content": "Hi"}', stream=None)) is None
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,11 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import APPROVAL, CHILD, Kind
 from agentnode.replay.strict.changes import described
 from agentnode.replay.strict.data import Data
+from agentnode.replay.strict.differing import differing_part
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.judge import Difference, Keep
 from agentnode.replay.strict.records import Past, Stored, is_follow_up
@@ -48,7 +50,7 @@ class Change(NamedTuple):
         return found is not None and found.keep is Keep.NOTHING and found.record.is_decision
 
 
-def change_of(difference: Difference, *, is_retry: bool) -> Change:
+def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""
     record, visit, _ = difference
     assert isinstance(record, Stored)
@@ -63,6 +65,8 @@ def change_of(difference: Difference, *, is_retry: bool) -> Change:
         what = f"{visit}{other} comes next, but {record} was skipped"
     elif visit.name == record.name:
         what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
+        if part := differing_part(run, visit.call, record.number):
+            what += f". {part}"
     else:
         what = f"{visit} is new, and comes in place of {record}"
     site = (

@@ -307,10 +307,12 @@ def _running(level: int, task: Task, info: TaskInfo) -> tuple[str, str]:
     who = info.worker or f"session {info.session_id}"
     used, remark = _attempts(level, task)
     attempt = f"{used} ({remark})" if remark else used
+    refused = " and ".join(map(ascii, () if task.spending is None else task.spending.refused))
+    waiting = refused and f". A model request is waiting for hard budget {refused}"
     return (
         "RUNNING",
         f"attempt {attempt} is running on {who}, and its lease expires in "
-        f"{duration_text(info.lease_remaining_ms)}",
+        f"{duration_text(info.lease_remaining_ms)}{waiting}",
     )
 
 

@@ -8,12 +8,14 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
 
+from agentnode.base.model_apis import body_of
 from agentnode.handler.admission import Admission, needs_admission
+from agentnode.interpreter.patches import sign_again
 from coord.common import clock
 from coord.integrations.model_calls.budgets import Prices, Tokens, amounts
 from coord.integrations.model_calls.errors import no_model_call
 from coord.integrations.model_calls.exchange import Exchange
-from coord.integrations.model_calls.prompts import Prompt, body_of, output_limit, read_prompt
+from coord.integrations.model_calls.prompts import Prompt, output_limit, read_prompt
 from coord.integrations.model_calls.unlisted import UnlistedRequest, is_known_to_bill
 
 _MAX_OUTPUT_TOKENS: Final = 128_000  # for a request that sets no limit
@@ -39,6 +41,7 @@ def blocking(send: Any) -> Any:
         with _reserved(admission, request):
             with no_model_call():
                 admission.wait_blocking()
+                sign_again(request)
             return send(client, request)
 
     return wrapper
@@ -54,6 +57,8 @@ def asynchronous(send: Any) -> Any:
         with _reserved(admission, request):
             with no_model_call():
                 await admission.wait()
+                if signing := sign_again(request):
+                    await signing
             return await send(client, request)
 
     return wrapper
@@ -104,7 +109,7 @@ def _admission_for(request: Any) -> Admission | None:
     ctx, prices = find()
     if not (prices and needs_admission(ctx)):
         return None
-    if (found := read_prompt(request.url.path, request)) is None:
+    if (found := read_prompt(request)) is None:
         if not is_known_to_bill(request):
             return None
         found = Prompt("", Tokens(0, 1)), body if isinstance(body := body_of(request), dict) else {}

@@ -13,6 +13,16 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from agentnode import Overloaded, PermanentError, StepFailedError
+from agentnode.base.model_errors import OVERLOAD_CODES as OVERLOAD_CODES  # noqa: PLC0414
+from agentnode.base.model_errors import (
+    causes_of,
+    class_names,
+    codes_in,
+    codes_of,
+    is_from,
+    is_untrusted,
+    status_of,
+)
 from agentnode.base.outage import mark_outage
 from coord.integrations.model_calls.tokens import field
 
@@ -24,13 +34,6 @@ _OVERLOAD_STATUSES: Final = (TOO_MANY_REQUESTS, 529)
 _UNAVAILABLE: Final = 503
 # After other server errors, such as 502 and 504, the model may have processed the request.
 OUTAGE_STATUSES: Final = (*_OVERLOAD_STATUSES, _UNAVAILABLE)
-# An error in the middle of a stream has no HTTP status of its own, only one of these codes.
-OVERLOAD_CODES: Final = (
-    "overloaded_error",
-    "rate_limit_error",
-    "rate_limit_exceeded",
-    "server_is_overloaded",
-)
 # These come with HTTP 429 too, but last until the account is topped up or the month ends. Gemini
 # has no code for them, and its ordinary rate limits also mention quotas and billing.
 _NO_CREDIT: Final = re.compile(
@@ -40,7 +43,6 @@ _NO_CREDIT: Final = re.compile(
     re.IGNORECASE,
 )
 _MAX_RETRY_AFTER_MS: Final = 86_400_000
-_MAX_CAUSES: Final = 16
 _NO_MODEL_CALL: Final = "_coord_no_model_call"
 # With HTTP 429, this means that the request alone exceeds the account's limit of tokens per minute.
 TOO_LARGE: Final = "Request too large"
@@ -71,8 +73,9 @@ def for_the_worker(error: BaseException) -> Overloaded | PermanentError | None:
     """Return the error that tells the worker to wait out a rate limit, or not to wait."""
     if isinstance(error, Overloaded):
         return None
-    for cause in _causes(error):
-        if _is_from(cause, *_CLIENTS) and (found := _meaning_of(cause)) is not None:
+    for cause in causes_of(error):
+        is_of_client = is_from(cause, *_CLIENTS) or "EventStreamError" in class_names(cause)
+        if is_of_client and (found := _meaning_of(cause)) is not None:
             return None if cause is error and isinstance(error, PermanentError) else found
         if isinstance(cause, Overloaded):
             break
@@ -88,7 +91,7 @@ def futile(error: BaseException) -> PermanentError | None:
 def mark_for_the_worker(error: Exception) -> None:
     """Make a client's rate-limit error an `Overloaded` or a `PermanentError` as well, so that both
     the worker and the application's own `except` clauses recognize it."""
-    if isinstance(error, Overloaded | PermanentError) or not _is_from(error, *_CLIENTS, _GOOGLE):
+    if isinstance(error, Overloaded | PermanentError) or not is_from(error, *_CLIENTS, _GOOGLE):
         return
     if (found := _meaning_of(error)) is not None:
         kinds: Any = type(error), type(found)
@@ -113,14 +116,13 @@ def outage_behind(error: BaseException) -> int | None:
     if isinstance(error, BaseExceptionGroup):  # of fallback models, of which one is enough
         delays = [outage_behind(one) for one in error.exceptions]
         return min((one for one in delays if one is not None), default=None)
-    causes = list(_causes(error))
+    causes = list(causes_of(error))
     for cause in reversed(causes):  # the client's own error has the headers
-        if status := _status_of(cause):
+        if status := status_of(cause):
             body = vars(cause).get("body") or vars(cause).get("details")
             return _outage(status, body, str(cause), headers_of(cause))
-    is_unreachable = any(not _UNREACHABLE.isdisjoint(_class_names(one)) for one in causes)
-    is_untrusted = any("CERTIFICATE_VERIFY_FAILED" in str(one) for one in causes)
-    return 0 if is_unreachable and not is_untrusted else None
+    is_unreachable = any(not _UNREACHABLE.isdisjoint(class_names(one)) for one in causes)
+    return 0 if is_unreachable and not is_untrusted(error) else None
 
 
 def outage_in(response: Any) -> int | None:
@@ -133,35 +135,35 @@ def outage_in(response: Any) -> int | None:
 
 
 def _outage(status: int, body: object, text: str, headers: Mapping[str, str]) -> int | None:
-    if status not in OUTAGE_STATUSES or _is_too_large(text) or _is_spent(_codes_in(body), text):
+    if status not in OUTAGE_STATUSES or _is_too_large(text) or _is_spent(codes_in(body), text):
         return None
     return _retry_after_ms(headers) or _google_delay_ms(body) or 0
 
 
 def has_no_credit(error: BaseException) -> bool:
     """Return whether a request was refused because the provider's account is spent."""
-    return any(_is_spent(_codes_in(vars(one).get("body")), one) for one in _causes(error))
+    return any(_is_spent(codes_of(one), one) for one in causes_of(error))
 
 
 def is_fresh_client_error(error: BaseException) -> bool:
     """Return whether a client has raised this error for a request, and it is not being replayed."""
-    causes = list(_causes(error))
+    causes = list(causes_of(error))
     is_replayed = any(isinstance(one, StepFailedError) for one in causes)
-    return not is_replayed and any(_is_from(one, *_CLIENTS, _GOOGLE) for one in causes)
+    return not is_replayed and any(is_from(one, *_CLIENTS, _GOOGLE) for one in causes)
 
 
 def is_rejection(error: BaseException) -> bool:
     """Return whether a request got an error status, or no connection."""
     return any(
-        _status_of(one) >= FIRST_ERROR_STATUS or not _UNSENT.isdisjoint(_class_names(one))
-        for one in _causes(error)
+        status_of(one) >= FIRST_ERROR_STATUS or not _UNSENT.isdisjoint(class_names(one))
+        for one in causes_of(error)
     )
 
 
 def is_interruption(error: BaseException) -> bool:
     """Return whether a request was cancelled, timed out or lost its connection."""
     words = ("Cancelled", "Timeout", "Connection", "GeneratorExit")
-    names = (name for one in _causes(error) for name in _class_names(one))
+    names = (name for one in causes_of(error) for name in class_names(one))
     return any(word in name for name in names for word in words)
 
 
@@ -177,13 +179,14 @@ def no_model_call() -> Iterator[None]:
 
 def is_of_no_model_call(error: BaseException) -> bool:
     """Return whether an error, or its cause, has left a `no_model_call` block."""
-    return any(_NO_MODEL_CALL in vars(one) for one in _causes(error))
+    return any(_NO_MODEL_CALL in vars(one) for one in causes_of(error))
 
 
 def is_overload_event(error: object) -> bool:
     """Return whether the error in an event of a stream is a rate limit or an overload."""
-    codes, message = _codes_in(error), field(error, "message")
-    return _is_transient(codes, field(error, "code"), message) and not _is_too_large(message)
+    codes, message = codes_in(error), field(error, "message")
+    is_transient = _UNAVAILABLE in codes or _is_transient(codes, field(error, "code"), message)
+    return is_transient and not _is_too_large(message)
 
 
 def headers_of(error: BaseException) -> Mapping[str, str]:
@@ -193,35 +196,8 @@ def headers_of(error: BaseException) -> Mapping[str, str]:
     return response.get("headers") or vars(error).get("response_headers") or {}
 
 
-def _causes(error: BaseException) -> Iterator[BaseException]:
-    cause: BaseException | None = error
-    for _ in range(_MAX_CAUSES):
-        if cause is None:
-            return
-        yield cause
-        cause = cause.__cause__
-
-
-def _class_names(error: BaseException) -> list[str]:
-    return [kind.__name__ for kind in type(error).__mro__]
-
-
-def _is_from(error: BaseException, *packages: str) -> bool:
-    return any(f"{kind.__module__}.".startswith(packages) for kind in type(error).__mro__)
-
-
-def _status_of(error: BaseException) -> int:
-    """Return the HTTP status, or 0. google-genai calls it `code`, and botocore nests it."""
-    state = vars(error)
-    response = state.get("response")
-    nested = response.get("ResponseMetadata") if isinstance(response, Mapping) else None
-    own = state.get("status_code") or getattr(type(error), "status_code", None)
-    found = (own, state.get("code"), field(nested, "HTTPStatusCode"))
-    return next((one for one in found if isinstance(one, int)), 0)
-
-
 def _meaning_of(error: BaseException) -> Overloaded | PermanentError | None:
-    if not _is_transient(_codes_in(vars(error).get("body")), _status_of(error), error):
+    if not _is_transient(codes_of(error), status_of(error), error):
         return None
     if _is_too_large(error):
         return PermanentError(
@@ -234,12 +210,6 @@ def _meaning_of(error: BaseException) -> Overloaded | PermanentError | None:
 
 def _is_too_large(message: object) -> bool:
     return TOO_LARGE in str(message)
-
-
-def _codes_in(body: object) -> list[object]:
-    parts = (body, body.get("error")) if isinstance(body, Mapping) else ()  # Anthropic nests it
-    codes = [one.get(key) for one in parts if isinstance(one, Mapping) for key in ("code", "type")]
-    return codes + [field(field(one, "details"), "error_code") for one in parts]
 
 
 def _is_spent(codes: list[object], message: object) -> bool:

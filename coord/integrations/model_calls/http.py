@@ -14,6 +14,7 @@ from http import HTTPStatus
 from typing import Any
 
 from agentnode import Overloaded
+from agentnode.handler.current import checking_requests
 from agentnode.interpreter.patches import is_wrapped_http_client, wrap_http_clients
 from coord.integrations.model_calls import admission, errors
 from coord.integrations.model_calls.exchange import Exchange
@@ -66,7 +67,7 @@ def _blocking(send: Any) -> Any:
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return send(client, request)
 
-    return admission.blocking(wrapper)
+    return checking_requests(admission.blocking(wrapper))
 
 
 def _asynchronous(send: Any) -> Any:
@@ -97,7 +98,7 @@ def _asynchronous(send: Any) -> Any:
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return await send(client, request)
 
-    return admission.asynchronous(wrapper)
+    return checking_requests(admission.asynchronous(wrapper))
 
 
 def _is_watched_read(request: Any) -> bool:
@@ -110,7 +111,7 @@ def _observe(request: Any) -> Observation | None:
     if begin is None or request.method != "POST":
         return None
     url = request.url
-    prompt, body = read_prompt(url.path, request) or (None, {})
+    prompt, body = read_prompt(request) or (None, {})
     seen = begin(prompt, f"{url.scheme}://{url.host}{url.path}", request)
     if seen is not None:
         seen.prepare(request, body)

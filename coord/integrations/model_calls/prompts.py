@@ -2,28 +2,12 @@
 
 from __future__ import annotations
 
-import json
-import re
 from typing import Any, Final, NamedTuple
 
-import pydantic_core
-
+from agentnode.base.model_apis import body_of, model_call_in
 from coord.integrations.model_calls.budgets import Tokens
 from coord.integrations.model_calls.prices import ListPrices
 
-# The paths of the calls that providers bill. Google and Bedrock name the model there.
-_BILLED: Final = re.compile(
-    r"/(?:completions|responses|responses/compact|embeddings|messages|interactions|decisions"
-    r"|images/(?:generations|edits|variations)|audio/(?:speech|transcriptions|translations)"
-    r"|videos)$"
-    r"|/(?P<google>[^/:]+):(?:(?:generate|streamGenerate|embed)Content|batchEmbedContents"
-    r"|rawPredict|streamRawPredict|predict|predictLongRunning)$"
-    r"|/model/(?P<bedrock>.+)/invoke(?:-with-response-stream)?$"
-)
-_PROMPT_FIELDS: Final = frozenset(
-    {"messages", "input", "prompt", "contents", "content", "requests", "previous_response_id"}
-    | {"instances", "file", "image"}
-)
 _OUTPUT_LIMITS: Final = ("max_completion_tokens", "max_output_tokens", "max_tokens")
 
 _CHARS_PER_TOKEN: Final = 4
@@ -41,20 +25,12 @@ class Prompt(NamedTuple):
     list_prices: ListPrices = ListPrices.ALL
 
 
-def read_prompt(path: str, request: Any) -> tuple[Prompt, dict[str, Any]] | None:
+def read_prompt(request: Any) -> tuple[Prompt, dict[str, Any]] | None:
     """Return what a POST request asks and its body, or None if it is no model call."""
-    found = _BILLED.search(path)
-    if found is None or found["google"] == "count-tokens":
+    if (found := model_call_in(request)) is None:
         return None
-    if not isinstance(body := body_of(request), dict):
-        return None
-    # Other APIs have such paths too, but do not name a model.
-    model = found["google"] or found["bedrock"] or body.get("model")
-    if model is None and (isinstance(body.get("prompt"), dict) or found[0] == "/interactions"):
-        model = ""  # a stored prompt or agent selects it
-    if not isinstance(model, str) or _PROMPT_FIELDS.isdisjoint(body):
-        return None
-    output = 0 if "embed" in found[0].lower() else _output_estimate(body)
+    endpoint, model, body = found
+    output = 0 if "embed" in endpoint.lower() else _output_estimate(body)
     estimate = Tokens(estimate_tokens(body), output)
     is_background = body.get("background") is True and not body.get("stream")
     return Prompt(model, estimate, body.get("service_tier"), is_background), body
@@ -66,23 +42,6 @@ def unlisted_prompt(request: Any) -> Prompt:
     model = body.get("model") if isinstance(body, dict) else None
     name = model if isinstance(model, str) else ""
     return Prompt(name, Tokens(0, 0), list_prices=ListPrices.NONE)
-
-
-def body_of(request: Any) -> object:
-    """Return the JSON or form fields of a request, or None if it has neither."""
-    if (form := getattr(request.stream, "fields", None)) is not None:  # files have no value
-        return {one.name: getattr(one, "value", None) for one in form}
-    try:
-        return _parse(request.content)
-    except (ValueError, RuntimeError):  # the latter if the body is streamed
-        return None
-
-
-def _parse(content: bytes) -> object:
-    try:
-        return pydantic_core.from_json(content)  # five times as fast for a long conversation
-    except ValueError:
-        return json.loads(content)  # it accepts lone surrogates
 
 
 def estimate_tokens(value: object) -> int:

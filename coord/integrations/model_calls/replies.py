@@ -20,6 +20,9 @@ _NOTABLE: Final = re.compile(
     rb'|(?:finish_reason|finishReason)":\s*"|(?:error|message_stop|web_search_call|file_search_call)")'
 )
 _EVENT: Final = re.compile(rb".*?(?:\n\r?\n|\Z)", re.DOTALL)
+_BARE_ERROR: Final = re.compile(rb'\s*\{\s*"error"')  # Gemini sends one without "data:"
+# The header of an error in Bedrock's binary streams. JSON cannot contain its control characters.
+_BEDROCK_ERROR: Final = re.compile(rb"\x0f:exception-type\x07\x00.(\w+Exception)", re.DOTALL)
 _KEPT_FIELD: Final = re.compile(r'"(usage|usageMetadata|model|modelVersion|service_tier)":\s*')
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _LAST_EVENTS: Final = (
@@ -60,6 +63,10 @@ class Reply:
             return self._read_events(data)
         searched = max(0, len(buffer) - 2)
         buffer += data
+        if found := _BEDROCK_ERROR.search(buffer, max(0, searched - 100)):
+            self.error, self.events = {"type": found[1].decode()}, buffer.count(b":event-type")
+            self.is_stream = self.has_ended = True
+            return data
         end = self._end_of_events(searched) if self.is_stream else 0
         if end:
             events = bytes(buffer[:end])
@@ -68,6 +75,8 @@ class Reply:
             data = kept if self._hides_usage else data
         elif self._hides_usage:
             data = b""  # until its event is complete
+        if self.is_stream and _BARE_ERROR.match(buffer):
+            self._read(bytes(buffer))
         if len(buffer) > _MAX_BYTES:
             if self._hides_usage:
                 data, self._hides_usage = data + buffer, False
@@ -111,7 +120,7 @@ class Reply:
     def _read_event(self, event: bytes) -> bool:
         """Return False for an event that has only the usage."""
         lines = [one[len("data:") :] for one in event.splitlines() if one.startswith(b"data:")]
-        data = b"\n".join(lines).strip()
+        data = event if _BARE_ERROR.match(event) else b"\n".join(lines).strip()
         if data == b"[DONE]":
             self._end(is_whole=self.error is None)
             return True

@@ -8,6 +8,7 @@ from typing import Any
 
 from agentnode import current_context
 from agentnode.handler.outages import ServiceRequest
+from agentnode.interpreter.patches import sign_again
 from coord.integrations.model_calls import errors
 
 
@@ -35,12 +36,19 @@ class Sending:
     async def repeats(self) -> bool:
         """Return whether to make another try, when that is due."""
         service, outage = self._service, self._outage()
-        return service is not None and outage is not None and await service.wait(*outage)
+        if service is None or outage is None or not await service.wait(*outage):
+            return False
+        if signing := sign_again(self._request):
+            await signing
+        return True
 
     def repeats_blocking(self) -> bool:
         """Do the same as `repeats`, for a blocking client."""
         service, outage = self._service, self._outage()
-        return service is not None and outage is not None and service.wait_blocking(*outage)
+        if service is None or outage is None or not service.wait_blocking(*outage):
+            return False
+        sign_again(self._request)
+        return True
 
     def result(self) -> Any:
         """Return the last response, or raise the last error."""

@@ -35,33 +35,33 @@ class Recorder:
     """Records nothing until it is enabled. Any thread may call it."""
 
     def __init__(self) -> None:
-        self._setting: bool | Redact = False
+        self.setting: bool | Redact = False
         self._unconfirmed: dict[tuple[int, str], Captured] = {}
 
     def enable(self, setting: bool | Redact, warn: Callable[[str], None]) -> None:
-        self._setting, self._warn = setting, warn
+        self.setting, self._warn = setting, warn
         self._lock = threading.Lock()
         self._bases = Bases()
         self._inherited: Sequence[JournalEntry] = ()
 
     @property
     def is_enabled(self) -> bool:
-        return bool(self._setting)
+        return bool(self.setting)
 
     def inherit(self, entries: Sequence[JournalEntry]) -> None:
         """Note the entries of earlier runs. They are decoded only if a new input can use them."""
-        if self._setting:
+        if self.setting:
             self._inherited = entries
 
     def capture(self, call: Call, *, standalone: bool = False) -> Captured | None:
         """Return the input of a call, before its function can change it. This never fails."""
-        if not self._setting:
+        if not self.setting:
             return None
-        return self._capture(call, lambda: input_of(call, self._setting), standalone)
+        return self._capture(call, lambda: input_of(call, self.setting), standalone)
 
     def capture_described(self, name: str, describe: Describe) -> Captured | None:
         """Do the same for something that is not a durable call."""
-        return self._capture(repr(name), lambda: redacted(name, describe(), self._setting), False)
+        return self._capture(repr(name), lambda: redacted(name, describe(), self.setting), False)
 
     def _capture(self, call: object, read: Callable[[], Any], standalone: bool) -> Captured | None:
         try:
@@ -116,7 +116,7 @@ class Recorder:
     def written(self, item: JournalWrite, known: JournalEntry | None) -> None:
         """Note that the journal has an item, or else the entry `known`."""
         if (
-            self._setting
+            self.setting
             and item.duration_ms
             and known is not None
             and known.input == forms.NO_SPACE

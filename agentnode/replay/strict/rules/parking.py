@@ -21,6 +21,7 @@ from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
 from agentnode.replay.execution.run import PARKED
 from agentnode.replay.strict import parking
 from agentnode.replay.strict.judge import Difference, Record
+from agentnode.replay.strict.model_requests import check_request
 from agentnode.replay.strict.parking import Change
 from agentnode.replay.strict.records import (
     Remark,
@@ -63,7 +64,17 @@ class ParkingRules(RunState):
         self.change = self.change or Change(reason, first)
 
     def differs(self, difference: Difference) -> None:
-        self._halt(parking.change_of(difference, is_retry=bool(self._repeating)))
+        self._halt(parking.change_of(self, difference, is_retry=bool(self._repeating)))
+
+    def before_request(self, request: Any) -> None:
+        reason = check_request(self, request, self._identities.application.package)
+        if reason and not self.is_kept(reason):
+            with self._lock:
+                judge = self.gate.judge_of("")
+                later = judge and (judge.next or judge.awaited())
+            if isinstance(later, Stored):
+                self._halt(Change(reason, later))
+                raise self.suspension()
 
     def stalls(self, record: Record) -> None:
         assert isinstance(record, Stored)
