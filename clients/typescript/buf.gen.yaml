@@ -40,6 +40,7 @@ inputs:
       - coord.v1.Tasks.Fail
       - coord.v1.Tasks.Find
       - coord.v1.Tasks.Heartbeat
+      - coord.v1.Tasks.Pause
       - coord.v1.Tasks.Release
       - coord.v1.Tasks.Submit
       - coord.v1.Tasks.Wait

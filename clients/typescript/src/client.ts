@@ -4,10 +4,12 @@ import { upload } from "./blobs.js";
 import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
 import { type Lock, type LockGrant, acquire } from "./lock.js";
+import { findTask } from "./outcome.js";
 import * as pb from "./protocol.js";
 import { Run } from "./run.js";
+import { currentScope } from "./scope.js";
 import { Sessions } from "./session.js";
-import { type TaskOptions, submission } from "./submission.js";
+import { type TaskOptions, queueOf, submission } from "./submission.js";
 import { Transport } from "./transport.js";
 import { checkOptions } from "./values.js";
 
@@ -41,6 +43,22 @@ export class Client {
     spec.payload = await upload(this.#sessions, spec.payload, { queue: spec.queue });
     const { tasks } = await this.#sessions.write(pb.Tasks.method.submit, { tasks: [spec] });
     return this.run(tasks[0]?.taskId ?? "");
+  }
+
+  /** Returns the run of a task that has this key, for as long as the key is kept. In a handler, this is a step. */
+  async find<In, Out>(
+    task: Task<In, Out>,
+    idempotencyKey: string,
+    options: Pick<TaskOptions, "queue"> = {},
+  ): Promise<Run<Out> | undefined> {
+    checkOptions(options, ["queue"]);
+    if (typeof idempotencyKey !== "string") throw new TypeError("an idempotency key must be a string");
+    const lookUp = (queue: string, key: string) => findTask(this.#sessions.transport, task.name, queue, key);
+    const args = [options.queue ?? queueOf(task.options), idempotencyKey] as const;
+    const scope = currentScope();
+    const ctx = scope && !scope.step && !scope.owner.isOver ? (scope.owner.context as Context) : undefined;
+    const id = await (ctx ? ctx.step(`find ${task.name}`, lookUp, ...args) : lookUp(...args));
+    return id ? this.run(id) : undefined;
   }
 
   /** Returns the handle of an existing task. */

@@ -19,6 +19,7 @@ import type { Wait } from "./waits.js";
 
 const MAX_LABEL = 100;
 const LOCKS_LEVEL = 11;
+const CLEANUPS_LEVEL = 12;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
 
@@ -68,13 +69,20 @@ export class Context {
   /** @internal */
   constructor(execution: Execution) {
     this.#execution = execution;
+    execution.context = this;
     this.#receivers = new Receivers(execution);
     ({ taskId: this.taskId, attempt: this.attempt, fencingToken: this.fencingToken } = execution.claim);
   }
 
-  /** Fires when this worker stops running the task, as after a cancellation or a lost lease. */
+  /** Fires when this worker stops running the task, as after a cancellation or a lost lease, or a try times out. */
   get abortSignal(): AbortSignal {
-    return this.#execution.abortSignal;
+    const scope = currentScope();
+    return (scope?.owner === this.#execution ? scope.step?.abortSignal : undefined) ?? this.#execution.abortSignal;
+  }
+
+  /** In a task that `onExit` has registered: how its run ended. */
+  get exitState(): "completed" | "cancelled" | "dead" | undefined {
+    return this.#execution.claim.labels["coord/exit_state"] as Context["exitState"];
   }
 
   /** Inside a step or an effect, before its first `await`: a key that is the same whenever that call runs. */
@@ -127,10 +135,7 @@ export class Context {
     if (typeof shared !== "boolean") throw new TypeError(`shared must be true or false, but is ${String(shared)}`);
     const limit = waitMs === Infinity ? undefined : BigInt(duration(waitMs, "waitMs"));
     const execution = this.#execution;
-    if (execution.claim.featureLevel < LOCKS_LEVEL) {
-      const remedy = "upgrade every node, run `coord cluster level raise`, and retry the task";
-      throw new PermanentError(`ctx.lock needs feature level ${LOCKS_LEVEL}, and the cluster is below it: ${remedy}`);
-    }
+    this.#needsLevel("ctx.lock", LOCKS_LEVEL);
     const block = execution.blocks.begin(name, `lock ${this.#label("lock", name)}`);
     const recorded = await this.#acquire(block, shared, limit);
     return execution.blocks.enter(block, recorded, (token) =>
@@ -276,9 +281,22 @@ export class Context {
     return this.#execution.finishing(this.#submit(name, submission(task, input, options), false));
   }
 
+  /** Registers a task that starts once, after this run has completed or was cancelled, and its work has stopped. */
+  async onExit<In>(name: string, task: Task<In>, input: NoInfer<In>, options: TaskOptions = {}): Promise<void> {
+    this.#needsLevel("ctx.onExit", CLEANUPS_LEVEL);
+    this.#execution.claim.underLock = true; // a cleanup waits for interrupted work, as a lock does
+    await this.#execution.finishing(this.#submit(name, submission(task, input, options), false, true));
+  }
+
   /** Streams text, JSON or bytes to the readers of this task. Chunks are not recorded. */
   emit(chunk: unknown): void {
     if (!this.#execution.isOver) this.#execution.services.output.emit(this.#execution.claim, chunk);
+  }
+
+  #needsLevel(what: string, level: number): void {
+    if (this.#execution.claim.featureLevel >= level) return;
+    const remedy = "upgrade every node, run `coord cluster level raise`, and retry the task";
+    throw new PermanentError(`${what} needs feature level ${level}, and the cluster is below it: ${remedy}`);
   }
 
   /** Returns the name of a call, followed by its count from the second call on. */
@@ -340,9 +358,10 @@ export class Context {
   }
 
   /** Draws a random idempotency key, and submits the child with it. A fork relies on these keys. */
-  async #submit(name: string, spec: ReturnType<typeof submission>, called: boolean): Promise<string> {
+  async #submit(name: string, spec: ReturnType<typeof submission>, called: boolean, cleanup = false): Promise<string> {
     const { journal, services } = this.#execution;
-    const label = this.#label("child", name);
+    // The cluster refuses to fork past an entry with the prefix of a cleanup.
+    const label = cleanup ? `$cleanup.${this.#label("cleanup", name)}` : this.#label("child", name);
     const args = digest([spec.type, String(called), spec.payload]);
     const key = `child ${label.replace(/(#\d+)?$/, `:${args.slice(0, 8)}$1`)}${SEPARATOR};;step;0;1;;;;;`;
     const perform = () => toJson(randomBytes(16).toString("hex"), label);
@@ -357,7 +376,10 @@ export class Context {
     return this.#internal(`child ${idempotencyKey} start 1`, async () => {
       const payload = await upload(services.sessions, spec.payload, { taskId: this.taskId });
       try {
-        const request = { tasks: [{ ...spec, payload, idempotencyKey }], parent: { ...journal.lease, called } };
+        const request = {
+          tasks: [{ ...spec, payload, idempotencyKey }],
+          parent: { ...journal.lease, called, cleanup },
+        };
         return (await services.sessions.write(pb.Tasks.method.submit, request)).tasks[0]?.taskId ?? "";
       } catch (error) {
         // An earlier execution has submitted it with other options.

@@ -19,7 +19,7 @@ import { Journal, type Writes } from "./journal.js";
 import { warnOfSessionLock } from "./lock.js";
 import type { Output } from "./output.js";
 import { type ClaimedTask, JournalState, Tasks } from "./protocol.js";
-import { type Backoff, type RetryPolicy, nextBackoff } from "./retrying.js";
+import { type Backoff, type RetryPolicy, nextBackoff, timed } from "./retrying.js";
 import { type Owner, type Scope, currentScope, hasTimer, within } from "./scope.js";
 import type { Sessions } from "./session.js";
 import { noteAbandoned } from "./stalls.js";
@@ -73,6 +73,7 @@ interface Call {
 
 export class Execution implements Owner {
   turn: Scope | undefined;
+  context?: object;
   isOver = false;
   requests = 0;
   answeredAt = 0;
@@ -102,6 +103,7 @@ export class Execution implements Owner {
   #livePosition = LIVE;
   #isScheduled = false;
   #isFinishing = false;
+  #isPaused = false;
   #returned: { value: unknown; moment: object } | { error: unknown; isOverdue?: boolean } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #controller: AbortController | undefined;
@@ -181,6 +183,12 @@ export class Execution implements Owner {
     this.history = new History([]);
     this.timers.clear();
     this.#abort("reason" in ending ? ending.reason : "the handler has ended");
+  }
+
+  /** Takes the answer to each heartbeat. */
+  setPaused(isPaused: boolean): void {
+    if (this.#turns && (isPaused || this.#isPaused)) this.#schedule();
+    this.#isPaused = isPaused;
   }
 
   #abort(reason: string): void {
@@ -348,6 +356,10 @@ export class Execution implements Owner {
     this.#advancedAt = performance.now();
     this.#isScheduled = false;
     if (this.isOver || this.#isFinishing || this.waits.isSuspending || this.blocks.isReleasing) return;
+    if (this.#isPaused && (this.#returned ? this.#unstarted.length : this.#unsettled)) {
+      if (!(this.#running.size || this.journal.isBusy || this.requests)) this.waits.suspendForPause();
+      return;
+    }
     const next = this.#ready.at(-1);
     if (!this.#returned && (next || this.#unstarted.length) && this.history.expectsCallBefore(next?.position ?? LIVE)) {
       this.#after(LATE_CALL_MS, () => this.history.stopExpecting());
@@ -491,21 +503,28 @@ export class Execution implements Owner {
 
   async #perform(call: Call, request: Extract<Request, { key: string }>): Promise<void> {
     const { id, key, role, perform } = request;
-    const step = { id, isStarting: true, isRunning: true, hasReadKey: false };
+    const step: Scope["step"] = { id, isStarting: true, isRunning: true, hasReadKey: false };
+    const timeoutMs = request.retry?.timeoutMs ?? 0;
+    const timeout = timeoutMs ? new AbortController() : undefined;
+    if (timeout) step.abortSignal = AbortSignal.any([this.abortSignal, timeout.signal]);
     let outcome: Outcome;
     if (role === "effect") this.#openEffects++;
     if (role === "step" || role === "effect") this.#performing.add(call);
     try {
-      const pending = within({ owner: this, cause: id, step }, perform);
+      let pending = within({ owner: this, cause: id, step }, perform);
       step.isStarting = false;
+      if (timeout) {
+        const work = Promise.resolve(pending).finally(() => (step.isRunning = false));
+        pending = timed(work, id, timeoutMs, timeout);
+      }
       outcome = { value: checkSize(await pending, `the outcome of ${id}`) };
     } catch (error) {
       outcome = { failure: failureOf(error) };
       step.isStarting = false;
-      if (this.#isLocked(call) && hasKilledCommand(step))
-        await this.#awaitStop(() => (hasKilledCommand(step) ? id : undefined));
+      const isLeft = () => hasKilledCommand(step) || (timeout !== undefined && step.isRunning);
+      if (this.#isLocked(call) && isLeft()) await this.#awaitStop(() => (isLeft() ? id : undefined));
     }
-    step.isRunning = false;
+    if (!timeout) step.isRunning = false;
     this.#performing.delete(call);
     if (step.hasReadKey && role === "step") call.marks.paid = true;
     try {

@@ -32,6 +32,8 @@ export interface FromKeeper {
   lost: [number, string][];
   /** Whether the heartbeats for these leases have stopped. */
   areDropped: boolean;
+  /** Whether the task of each renewed lease is paused. */
+  pauses: [number, boolean][];
 }
 
 // A lease does not expire while the cluster has no leader, so the worker gives up only much later.
@@ -50,9 +52,9 @@ port.on("message", ({ sessionId, hold = [], drop = [] }: ToKeeper) => {
   for (const number of drop) leases.delete(number);
 });
 
-function report(lost: FromKeeper["lost"], term?: bigint, areDropped = false): void {
+function report(lost: FromKeeper["lost"], term?: bigint, areDropped = false, pauses: FromKeeper["pauses"] = []): void {
   if (areDropped) for (const [number] of lost) leases.delete(number);
-  port.postMessage({ lost, term, areDropped } satisfies FromKeeper);
+  port.postMessage({ lost, term, areDropped, pauses } satisfies FromKeeper);
 }
 
 async function renewSession(now: number): Promise<void> {
@@ -73,6 +75,8 @@ async function renewLeases(now: number): Promise<void> {
     report(
       batch.flatMap(([number], index) => (results[index]?.error ? [[number, results[index].error.message]] : [])),
       header?.term,
+      false,
+      batch.map(([number], index) => [number, results[index]?.paused === true]),
     );
   }
 }

@@ -26,6 +26,13 @@ export async function resultOf(transport: Transport, taskId: string, waitMs: num
   }
 }
 
+/** Returns the ID of the task that has this idempotency key and type, or "". */
+export async function findTask(transport: Transport, type: string, queue: string, key: string): Promise<string> {
+  const found = await transport.call(pb.Tasks.method.find, { queue, idempotencyKey: key });
+  const actual = found.taskId && (found.type || (await ifRecorded(transport, found.taskId))?.run?.type);
+  return !actual || actual === type ? found.taskId : "";
+}
+
 /** Returns a run only if the history is certain to have its whole and final outcome. */
 async function purged(transport: Transport, taskId: string) {
   const missing = (why: string) => {
@@ -53,10 +60,14 @@ async function purged(transport: Transport, taskId: string) {
 /** The cluster keeps a replaced task longer than its completed successor, but names only successors that it has. */
 async function purgedSuccessor(transport: Transport, taskId: string, task: pb.TaskInfo): Promise<string> {
   if (task.attempt || !task.spec?.debounceMs) return "";
-  const found = await recorded(transport, taskId).catch((error: unknown) => {
+  const found = await ifRecorded(transport, taskId);
+  return found?.run?.finishedUnixMs === task.finishedUnixMs ? found.mergedInto : "";
+}
+
+function ifRecorded(transport: Transport, taskId: string) {
+  return recorded(transport, taskId).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error;
   });
-  return found?.run?.finishedUnixMs === task.finishedUnixMs ? found.mergedInto : "";
 }
 
 function recorded(transport: Transport, taskId: string): Promise<pb.Decoded<typeof pb.History.method.get.output>> {

@@ -1,7 +1,8 @@
 /** The retry policies of `ctx.retrying`: which one applies to a step, and when the step runs again. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { type Failure, PermanentError, errorOf } from "./errors.js";
+import { type Failure, PermanentError, TimeoutError, errorOf } from "./errors.js";
+import { within } from "./scope.js";
 import { checkOptions } from "./values.js";
 
 /** As in the options of a task, 0 selects the default. */
@@ -12,6 +13,8 @@ export interface RetryOptions {
   backoffInitialMs?: number;
   /** The longest delay, before jitter. Default: 60,000. */
   backoffMaxMs?: number;
+  /** How long each try may take before it fails and its `ctx.abortSignal` fires. Default: no limit. */
+  timeoutMs?: number;
 }
 
 export type RetryPolicy = Required<RetryOptions>;
@@ -24,9 +27,10 @@ export interface Backoff {
   deadline: number;
 }
 
-const DEFAULTS: RetryPolicy = { maxAttempts: 3, backoffInitialMs: 1_000, backoffMaxMs: 60_000 };
+const DEFAULTS: RetryPolicy = { maxAttempts: 3, backoffInitialMs: 1_000, backoffMaxMs: 60_000, timeoutMs: 0 };
 const NAMES = Object.keys(DEFAULTS) as (keyof RetryPolicy)[];
 const JITTER = 0.2;
+const MAX_TIMER_MS = 2 ** 31 - 1; // Node.js fires a longer timer immediately
 
 // The scopes of scope.ts cannot hold this, because all branches of a handler share the scope of a turn.
 const blocks = new AsyncLocalStorage<{ owner: object; policy: RetryPolicy }>();
@@ -52,6 +56,19 @@ export function withPolicy<T>(owner: object, options: RetryOptions, body: () => 
 export function currentPolicy(owner: object): RetryPolicy | undefined {
   const block = blocks.getStore();
   return block?.owner === owner ? block.policy : undefined;
+}
+
+/** Settles like one try of a step, unless its time expires first. That also aborts `controller`. */
+export function timed<T>(work: Promise<T>, id: string, timeoutMs: number, controller: AbortController): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const expire = () => {
+      const error = new TimeoutError(`${id} timed out after ${timeoutMs} ms`);
+      reject(error);
+      controller.abort(error);
+    };
+    const timer = within(undefined, () => setTimeout(expire, Math.min(timeoutMs, MAX_TIMER_MS)).unref());
+    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
 }
 
 /** Returns the backoff after a failure, or undefined if that failure is final. */

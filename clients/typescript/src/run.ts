@@ -10,7 +10,7 @@ import { checkOptions, duration, fromJson, toJson } from "./values.js";
 
 const POLL_MS = 10_000;
 
-/** If a later submit replaces a debounced task, every method except `decide` reaches its successor. */
+/** If a later submit replaces a debounced task, all methods but `decide`, `pause` and `resume` reach its successor. */
 export class Run<Out = unknown> {
   readonly id: string;
   readonly #sessions: Sessions;
@@ -56,6 +56,15 @@ export class Run<Out = unknown> {
 
   async cancel(reason = ""): Promise<void> {
     await this.#sessions.write(pb.Tasks.method.cancel, { taskId: this.id, reason, followReplaced: true });
+  }
+
+  /** Lets the running steps of the task and its descendants finish, and starts nothing new until `resume`. */
+  async pause(): Promise<void> {
+    await this.#sessions.write(pb.Tasks.method.pause, { taskId: this.id });
+  }
+
+  async resume(): Promise<void> {
+    await this.#sessions.write(pb.Tasks.method.pause, { taskId: this.id, resume: true });
   }
 
   /** Yields what the handler emits, until the task has finished in any way. */

@@ -11,6 +11,8 @@ export interface Owner {
   /** Set while the handler reacts to its start or to an outcome. */
   readonly turn: Scope | undefined;
   readonly abortSignal: AbortSignal;
+  /** The handler's `Context`. */
+  readonly context?: object;
   /** The timers that the handler has started outside its steps. */
   readonly timers: Set<NodeJS.Timeout>;
   /** How many requests to the cluster the handler awaits outside its steps. */
@@ -29,7 +31,7 @@ export interface Scope {
   owner: Owner;
   cause: string;
   /** Set inside the function of a step or effect. It is starting until its first `await`. */
-  step?: { id: string; isStarting: boolean; isRunning: boolean; hasReadKey: boolean };
+  step?: { id: string; isStarting: boolean; isRunning: boolean; hasReadKey: boolean; abortSignal?: AbortSignal };
 }
 
 const SCOPE = Symbol("coord.scope");

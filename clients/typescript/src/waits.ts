@@ -87,6 +87,14 @@ export class Waits {
     }
   }
 
+  /** Leaves the worker. The cluster holds the task for as long as it is paused. */
+  suspendForPause(): void {
+    if (this.#isBusy) return;
+    this.isSuspending = true;
+    const request = { timeoutMs: 1n, keepConcurrency: true };
+    this.#run(Promise.all([this.host.flushOutput(), this.#read()]).then(() => this.#leave(request)));
+  }
+
   #run(action: Promise<void>): void {
     this.#isBusy = true;
     void action
@@ -157,12 +165,15 @@ export class Waits {
     this.isSuspending = true;
     // The cluster can take a run for deadlocked if it lists only locks and other runs, so those come last.
     const signals = this.#signals().sort((one, other) => Number(FROM_RUNS.test(one)) - Number(FROM_RUNS.test(other)));
-    const { ended } = await this.sessions.write(pb.Waits.method.suspend, {
-      ...this.journal.lease,
+    await this.#leave({
       signals: signals.slice(0, MAX_SHOWN_SIGNALS),
       timeoutMs: leftMs === Infinity ? undefined : BigInt(Math.min(leftMs, MAX_SUSPENSION_MS)),
-      journalLength: BigInt(this.journal.length),
     });
+  }
+
+  async #leave(terms: { signals?: string[]; timeoutMs: bigint | undefined; keepConcurrency?: boolean }): Promise<void> {
+    const request = { ...this.journal.lease, ...terms, journalLength: BigInt(this.journal.length) };
+    const { ended } = await this.sessions.write(pb.Waits.method.suspend, request);
     if (!ended) this.host.onSuspended();
   }
 }

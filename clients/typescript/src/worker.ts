@@ -147,8 +147,8 @@ export class Worker {
       if (this.#keeper) throw new Error("a worker runs only once: create another one");
       const { sessions, log } = this.#services;
       const keeper = (this.#keeper = startKeeper(this.#keeperSettings));
-      keeper.on("message", (message: FromKeeper) => this.#hear(message));
       const stalls = new Stalls(log);
+      keeper.on("message", (message: FromKeeper) => this.#hear(message, stalls));
       const ticks = setInterval(() => {
         this.#tell({ drop: this.#dropped.splice(0) });
         stalls.check(this.#executions.values());
@@ -205,10 +205,14 @@ export class Worker {
     for (const execution of this.#lingering) if (!execution.hasOpenEffect) this.#lingering.delete(execution);
   }
 
-  #hear({ term, lost, areDropped }: FromKeeper): void {
+  #hear({ term, lost, areDropped, pauses }: FromKeeper, stalls: Stalls): void {
     this.#services.output.noteTerm(term);
-    for (const [number, why] of lost)
-      this.#executions.get(number)?.end({ type: areDropped ? "gone" : "lost", reason: `the lease was lost: ${why}` });
+    for (const [number, why] of lost) {
+      const execution = this.#executions.get(number);
+      if (execution) stalls.checkLost(execution);
+      execution?.end({ type: areDropped ? "gone" : "lost", reason: `the lease was lost: ${why}` });
+    }
+    for (const [number, isPaused] of pauses) this.#executions.get(number)?.setPaused(isPaused);
   }
 
   async #claimTasks(): Promise<void> {

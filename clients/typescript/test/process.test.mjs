@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PermanentError } from "coord-sdk";
+import { PermanentError, Worker, task } from "coord-sdk";
 import { describe as describeError, errorOf, failureOf } from "../dist/errors.js";
 import { Stalls, noteAbandoned } from "../dist/stalls.js";
 import { aborted, client, crash, logs, result, start, until } from "./harness.mjs";
@@ -66,6 +66,20 @@ describe("a long-lived process", { concurrency: true }, () => {
     assert.deepEqual(seen, []);
     await Promise.all([lock.release(), stuck.cancel()]);
     for (const run of healthy) assert.equal(await run.result(), true);
+  });
+
+  it("reports it also if its attempts time out within seconds", async (t) => {
+    const limit = mutex();
+    const guard = (ctx, work) => limit(() => ctx.step("model", work));
+    await cancelDuring(guard);
+    const lines = [];
+    const options = { name: "hasty", queue: randomUUID(), attemptTimeoutMs: 1_000, backoffInitialMs: 1 };
+    const hasty = task(options, (ctx) => guard(ctx, () => "free"));
+    const worker = new Worker(client, { tasks: [hasty], leaseMs: 4_000, drainMs: 0, log: (line) => lines.push(line) });
+    const running = worker.run();
+    t.after(() => (worker.stop(), running));
+    const run = await client.submit(hasty, undefined, { maxAttempts: 30 });
+    assert.match(await until(() => lines.find((one) => one.includes("may be stuck"))), new RegExp(`^task ${run.id} `));
   });
 
   it("repeats that report for each task name every five minutes", () => {

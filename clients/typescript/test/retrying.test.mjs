@@ -20,6 +20,36 @@ function flaky(failures, type = Error) {
 }
 
 describe("retrying", { concurrency: true }, () => {
+  it("gives each try its own timeout and abort signal, and replays the last failure", async () => {
+    const signals = [];
+    const value = await result(async (ctx, n) => {
+      const hang = () => new Promise(() => signals.push(ctx.abortSignal));
+      const error = await ctx.retrying({ ...FAST, timeoutMs: 20 }, () => ctx.step("hang", hang)).catch((one) => one);
+      await ctx.once("give up", () => null);
+      crash(n);
+      return [error.type, error.message, ctx.abortSignal.aborted];
+    });
+    assert.deepEqual(value, ["TimeoutError", "step hang timed out after 20 ms", false]);
+    assert.deepEqual(
+      [...new Set(signals)].map((one) => one.reason.name),
+      Array(3).fill("TimeoutError"),
+    );
+  });
+
+  it("waits under a lock for the try that has timed out, and discards its value", async () => {
+    const seen = [];
+    const value = await result((ctx) => {
+      const work = async () => {
+        if (seen.push("begin") > 1) return "second";
+        await aborted(ctx.abortSignal);
+        await sleep(300); // it is slow to stop
+        return seen.push("end");
+      };
+      return ctx.lock(ctx.taskId, () => ctx.retrying({ ...FAST, timeoutMs: 20 }, () => ctx.step("work", work)));
+    });
+    assert.deepEqual([value, seen], ["second", ["begin", "end", "begin"]]);
+  });
+
   it("repeats only the failed step, with its own count and the same idempotency key", async () => {
     const [first, second, keys] = [flaky(2), flaky(2), []];
     const value = await result(

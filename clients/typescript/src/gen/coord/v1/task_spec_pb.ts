@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file coord/v1/task_spec.proto.
  */
 export const file_coord_v1_task_spec: GenFile = /*@__PURE__*/
-  fileDesc("Chhjb29yZC92MS90YXNrX3NwZWMucHJvdG8SCGNvb3JkLnYxIlAKBlBhcmVudBIPCgd0YXNrX2lkGAEgASgJEhUKDWZlbmNpbmdfdG9rZW4YAiABKAQSDgoGY2FsbGVkGAMgASgIEg4KBmhlZGdlZBgEIAEoCCJJCgVDaGlsZBIKCgJpZBgBIAEoCRITCgtpc193b3JrZmxvdxgCIAEoCBINCgVzdGF0ZRgDIAEoCRIQCghmaW5pc2hlZBgEIAEoCCJbCglSZWxhdGl2ZXMSFgoOcGFyZW50X3Rhc2tfaWQYASABKAkSEwoLY2hpbGRfY291bnQYAiABKAQSIQoIY2hpbGRyZW4YAyADKAsyDy5jb29yZC52MS5DaGlsZCKbBgoIVGFza1NwZWMSDQoFcXVldWUYASABKAkSDwoHcGF5bG9hZBgCIAEoDBIQCghwcmlvcml0eRgDIAEoERIXCg9pZGVtcG90ZW5jeV9rZXkYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZWxheV9tcxgGIAEoBBIaChJub3RfYmVmb3JlX3VuaXhfbXMYByABKAQSFAoMbWF4X2F0dGVtcHRzGAggASgNEhoKEmJhY2tvZmZfaW5pdGlhbF9tcxgJIAEoBBIWCg5iYWNrb2ZmX21heF9tcxgKIAEoBBIjChtiYWNrb2ZmX211bHRpcGxpZXJfcGVybWlsbGUYCyABKA0SGgoSYXR0ZW1wdF90aW1lb3V0X21zGAwgASgEEhsKE3Byb2dyZXNzX3RpbWVvdXRfbXMYDSABKAQSGAoQdG90YWxfdGltZW91dF9tcxgOIAEoBBIUCgxyZXRlbnRpb25fbXMYDyABKAQSLgoGbGFiZWxzGBAgAygLMh4uY29vcmQudjEuVGFza1NwZWMuTGFiZWxzRW50cnkSFwoPbWF4X2xvc3RfbGVhc2VzGBEgASgNEh4KBW5lZWRzGBIgASgLMg8uY29vcmQudjEuTmVlZHMSJAocc2NoZWR1bGVfdG9fc3RhcnRfdGltZW91dF9tcxgyIAEoBBIdChVyZXRyeV9qaXR0ZXJfcGVybWlsbGUYMyABKA0SKwoMb25fZXhoYXVzdGVkGDQgASgOMhUuY29vcmQudjEuT25FeGhhdXN0ZWQSEwoLZGVhZGxpbmVfbXMYHiABKAQSDgoGd2VpZ2h0GB8gASgEEgwKBHNpemUYICABKAQSKwoMcGF5bG9hZF9mb3JtGCggASgOMhUuY29vcmQudjEuUGF5bG9hZEZvcm0SEQoIY2FjaGVfbXMYmAIgASgEEhQKC2RlYm91bmNlX21zGKICIAEoBBIdChRkZWJvdW5jZV9tYXhfd2FpdF9tcxijAiABKAQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASpSCgtPbkV4aGF1c3RlZBIVChFPTl9FWEhBVVNURURfREVBRBAAEhYKEk9OX0VYSEFVU1RFRF9QQVVTRRABEhQKEE9OX0VYSEFVU1RFRF9BU0sQAipzCgtQYXlsb2FkRm9ybRIcChhQQVlMT0FEX0ZPUk1fVU5TUEVDSUZJRUQQABIXChNQQVlMT0FEX0ZPUk1fU0lOR0xFEAESFgoSUEFZTE9BRF9GT1JNX05BTUVEEAISFQoRUEFZTE9BRF9GT1JNX05PTkUQA0I4Cghjb29yZC52MUISVGFza1NwZWNPdXRlckNsYXNzWhhjb29yZHBiL2Nvb3JkL3YxO2Nvb3JkdjFiBnByb3RvMw", [file_coord_v1_scheduling]);
+  fileDesc("Chhjb29yZC92MS90YXNrX3NwZWMucHJvdG8SCGNvb3JkLnYxImEKBlBhcmVudBIPCgd0YXNrX2lkGAEgASgJEhUKDWZlbmNpbmdfdG9rZW4YAiABKAQSDgoGY2FsbGVkGAMgASgIEg4KBmhlZGdlZBgEIAEoCBIPCgdjbGVhbnVwGAUgASgIIloKBUNoaWxkEgoKAmlkGAEgASgJEhMKC2lzX3dvcmtmbG93GAIgASgIEg0KBXN0YXRlGAMgASgJEhAKCGZpbmlzaGVkGAQgASgIEg8KB2NsZWFudXAYBSABKAgiWwoJUmVsYXRpdmVzEhYKDnBhcmVudF90YXNrX2lkGAEgASgJEhMKC2NoaWxkX2NvdW50GAIgASgEEiEKCGNoaWxkcmVuGAMgAygLMg8uY29vcmQudjEuQ2hpbGQimwYKCFRhc2tTcGVjEg0KBXF1ZXVlGAEgASgJEg8KB3BheWxvYWQYAiABKAwSEAoIcHJpb3JpdHkYAyABKBESFwoPaWRlbXBvdGVuY3lfa2V5GAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGVsYXlfbXMYBiABKAQSGgoSbm90X2JlZm9yZV91bml4X21zGAcgASgEEhQKDG1heF9hdHRlbXB0cxgIIAEoDRIaChJiYWNrb2ZmX2luaXRpYWxfbXMYCSABKAQSFgoOYmFja29mZl9tYXhfbXMYCiABKAQSIwobYmFja29mZl9tdWx0aXBsaWVyX3Blcm1pbGxlGAsgASgNEhoKEmF0dGVtcHRfdGltZW91dF9tcxgMIAEoBBIbChNwcm9ncmVzc190aW1lb3V0X21zGA0gASgEEhgKEHRvdGFsX3RpbWVvdXRfbXMYDiABKAQSFAoMcmV0ZW50aW9uX21zGA8gASgEEi4KBmxhYmVscxgQIAMoCzIeLmNvb3JkLnYxLlRhc2tTcGVjLkxhYmVsc0VudHJ5EhcKD21heF9sb3N0X2xlYXNlcxgRIAEoDRIeCgVuZWVkcxgSIAEoCzIPLmNvb3JkLnYxLk5lZWRzEiQKHHNjaGVkdWxlX3RvX3N0YXJ0X3RpbWVvdXRfbXMYMiABKAQSHQoVcmV0cnlfaml0dGVyX3Blcm1pbGxlGDMgASgNEisKDG9uX2V4aGF1c3RlZBg0IAEoDjIVLmNvb3JkLnYxLk9uRXhoYXVzdGVkEhMKC2RlYWRsaW5lX21zGB4gASgEEg4KBndlaWdodBgfIAEoBBIMCgRzaXplGCAgASgEEisKDHBheWxvYWRfZm9ybRgoIAEoDjIVLmNvb3JkLnYxLlBheWxvYWRGb3JtEhEKCGNhY2hlX21zGJgCIAEoBBIUCgtkZWJvdW5jZV9tcxiiAiABKAQSHQoUZGVib3VuY2VfbWF4X3dhaXRfbXMYowIgASgEGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEqUgoLT25FeGhhdXN0ZWQSFQoRT05fRVhIQVVTVEVEX0RFQUQQABIWChJPTl9FWEhBVVNURURfUEFVU0UQARIUChBPTl9FWEhBVVNURURfQVNLEAIqcwoLUGF5bG9hZEZvcm0SHAoYUEFZTE9BRF9GT1JNX1VOU1BFQ0lGSUVEEAASFwoTUEFZTE9BRF9GT1JNX1NJTkdMRRABEhYKElBBWUxPQURfRk9STV9OQU1FRBACEhUKEVBBWUxPQURfRk9STV9OT05FEANCOAoIY29vcmQudjFCElRhc2tTcGVjT3V0ZXJDbGFzc1oYY29vcmRwYi9jb29yZC92MTtjb29yZHYxYgZwcm90bzM", [file_coord_v1_scheduling]);
 
 /**
  * The task on whose behalf tasks are submitted or a workflow is started. The caller must hold it.
@@ -49,6 +49,15 @@ export type Parent = Message<"coord.v1.Parent"> & {
    * @generated from field: bool hedged = 4;
    */
   hedged: boolean;
+
+  /**
+   * The request's one task is a cleanup. It is suspended until the parent has completed, or was
+   * cancelled or purged, and until the parent's work and called descendants have stopped. It then
+   * gets the label "coord/exit_state": completed, cancelled or dead. Requires feature level 12.
+   *
+   * @generated from field: bool cleanup = 5;
+   */
+  cleanup: boolean;
 };
 
 /**
@@ -85,6 +94,13 @@ export type Child = Message<"coord.v1.Child"> & {
    * @generated from field: bool finished = 4;
    */
   finished: boolean;
+
+  /**
+   * See Parent.cleanup.
+   *
+   * @generated from field: bool cleanup = 5;
+   */
+  cleanup: boolean;
 };
 
 /**
@@ -113,7 +129,7 @@ export type Relatives = Message<"coord.v1.Relatives"> & {
   childCount: bigint;
 
   /**
-   * Up to 20 of the newest 1,000, the unfinished ones first.
+   * Up to 20 of the newest 1,000: dead cleanups first, then unfinished children.
    *
    * @generated from field: repeated coord.v1.Child children = 3;
    */

@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { task } from "coord-sdk";
+import { aborted, client, crash, result, script, scripted, start, until } from "./harness.mjs";
+
+describe("find", { concurrency: true }, () => {
+  it("returns only the run of that task, queue and key", async () => {
+    const idempotencyKey = randomUUID();
+    assert.equal(await client.find(scripted, idempotencyKey), undefined);
+    const run = await start(() => 7, { idempotencyKey });
+    const found = await client.find(scripted, idempotencyKey);
+    assert.deepEqual([found.id, await found.result()], [run.id, 7]);
+    assert.equal(await client.find(scripted, idempotencyKey, { queue: "other" }), undefined);
+    assert.equal(await client.find(task({ ...scripted.options, name: "other" }), idempotencyKey), undefined);
+  });
+
+  it("gives a replay the first answer", async () => {
+    const idempotencyKey = randomUUID();
+    const found = await result(async (ctx, n) => {
+      const before = await client.find(scripted, idempotencyKey);
+      await ctx.step("start", async () => (await start(() => 7, { idempotencyKey })).id);
+      crash(n);
+      return [!!before, !!(await client.find(scripted, idempotencyKey))];
+    });
+    assert.deepEqual(found, [false, true]);
+  });
+});
+
+describe("onExit", { concurrency: true }, () => {
+  const noting = (seen, name) => script((ctx) => seen.push(`${name} ${ctx.exitState}`));
+
+  it("starts each cleanup once, newest first, although the handler is replayed", async () => {
+    const seen = [];
+    const cleanups = [noting(seen, "machine"), noting(seen, "disk")];
+    await result(async (ctx, n) => {
+      for (const one of cleanups) await ctx.onExit("return", scripted, one);
+      crash(n);
+      seen.push(`run ${ctx.exitState}`);
+    });
+    await until(() => seen.includes("machine completed"));
+    assert.deepEqual(seen, ["run undefined", "disk completed", "machine completed"]);
+  });
+
+  it("waits for the step of a cancelled run", async () => {
+    const seen = [];
+    const cleanup = noting(seen, "machine");
+    const run = await start(async (ctx) => {
+      await ctx.onExit("return", scripted, cleanup);
+      await ctx.step("use", async () => {
+        seen.push("begin");
+        await aborted(ctx.abortSignal);
+        await sleep(300); // it is slow to stop
+        seen.push("end");
+      });
+    });
+    await until(() => seen.length);
+    await run.cancel();
+    await until(() => seen.length === 3);
+    assert.deepEqual(seen, ["begin", "end", "machine cancelled"]);
+  });
+});
+
+describe("pause", { concurrency: true }, () => {
+  for (const kind of ["step", "once"]) {
+    it(`records the running ${kind} of a child, frees the worker, and keeps locks, signals and attempts`, async () => {
+      const [begun, ended, lock] = [[], [], randomUUID()];
+      let [signal, isResumed] = [undefined, false];
+      const work = async (number) => (begun.push(number), await sleep(100), ended.push(number), isResumed);
+      const child = script(async (ctx) => {
+        signal = ctx.abortSignal;
+        await ctx.lock(lock, async () => {
+          for (let number = 0; !(await ctx[kind]("work", work, number));) number++;
+        });
+        return ctx.attempt;
+      });
+      const run = await start(async (ctx) => [await ctx.call("child", scripted, child), await ctx.waitFor("go")]);
+      await until(() => begun.length);
+      await run.pause();
+      await aborted(signal);
+      const before = [...begun];
+      assert.deepEqual([signal.reason.message, ended], ["the task is suspended", before]);
+      await run.signal("go", "kept");
+      await assert.rejects(client.lock(lock, { waitMs: 200 }), { name: "TimeoutError" });
+      assert.deepEqual(begun, before);
+      isResumed = true;
+      await run.resume();
+      assert.deepEqual(await run.result({ timeoutMs: 30_000 }), [1, "kept"]);
+      assert.deepEqual(begun, [...before, before.length]);
+    });
+  }
+});
