@@ -207,7 +207,8 @@ def lost_value(what: str) -> ReplayError:
     """Return the error for a part of an exception that the handler uses, but the journal lacks."""
     return ReplayError(
         f"{what} is not plain data, so it was not recorded. Handle the exception inside the step,"
-        " and return or raise what the handler needs"
+        " and return or raise what the handler needs. Then run the step again with"
+        " `coord task retry --from STEP`"
     )
 
 

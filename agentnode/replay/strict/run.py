@@ -88,7 +88,8 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             self.reject(
                 f"the key of {call} already belongs to an effect with another function or other"
                 " data, so this one did not run. Give each effect its own key, such as"
-                f' f"{call.identity[:40]}-{{order.id}}"'
+                f' f"{call.identity[:40]}-{{order.id}}". If that renames the first effect, the'
+                " retry parks: continue it with `coord task resolve --keep`"
             )
         return call
 
