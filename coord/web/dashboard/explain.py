@@ -223,6 +223,12 @@ class _Walk:
     async def _causes(self, task: Task, why: TaskExplanation) -> list[Link]:
         if "CLUSTER_ON_HOLD" in why.reasons:
             return [_on_hold()]
+        if "CLEANUP_FAILED" in why.reasons:
+            return await self.task(why.relatives.children[0].id)  # dead cleanups are listed first
+        if task.paused_by:
+            resume = Remedy("Resume task", "task/resume", {"id": task.paused_by})
+            href = self._url("task", id=task.paused_by)
+            return [Link(f"Task {task.paused_by}", "It is paused.", href, [resume], root=True)]
         if "WORKFLOW_PAUSED" in why.reasons:
             return await self._paused_workflow(task.workflow_id)
         if why.state is TaskState.SUSPENDED:

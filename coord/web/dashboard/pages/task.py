@@ -51,22 +51,33 @@ async def task_page(visit: Visit) -> dict[str, object]:
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
     waited_ms = sum(span.length_ms for span in spans if span.tone == "wait")
     waits = live is not None and live.state not in {TaskState.COMPLETED, TaskState.CANCELLED}
-    if live is not None and live.state is TaskState.CANCELLED:
+    cleanups = [one for one in live.relatives.children if one.cleanup] if live else []
+    reasons: set[str] = set()
+    if (
+        live
+        and live.finished
+        and (live.state is not TaskState.COMPLETED or live.relatives.children)
+    ):
         why = await optional(visit.client.tasks.explain(task.id))
-        waits = why is not None and "STOPPING" in why.reasons
+        reasons = set(why.reasons if why else ())
+        waits |= bool(reasons & {"STOPPING", "CLEANUP_PENDING", "CLEANUP_FAILED"})
+    is_cleaning = task.state != "dead" and not all(one.finished for one in cleanups)
     return {
         "title": task.type or f"Task {task.id}",
         "task": task,
         "story": story,
         "mailbox": task.labels.get(MAILBOX_LABEL, ""),
         "chain": await explain.task_chain(visit, live, failure) if live and waits else [],
+        "cleanups": cleanups,
+        "cancel_cleans_up": task.state == "dead" and "CLEANUP_PENDING" in reasons,
+        "is_cleaned_up": task.state == "cancelled" and bool(cleanups),
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
         "counts_lost": await counts_lost_leases(visit.client, [live] if live else []),
         "retry": live and failure and (recovery(visit, failure) or retry_remedy(live)),
         "signal": explain.signal_remedy("task", task.id),
-        "refresh_ms": 2_000 if story.is_running else _finished_refresh_ms(task),
+        "refresh_ms": 2_000 if story.is_running or is_cleaning else _finished_refresh_ms(task),
     }
 
 
@@ -169,6 +180,18 @@ async def retry(visit: Visit) -> str:
 async def cancel(visit: Visit) -> str:
     state = await visit.client.tasks.cancel(task_id := visit.required("id"), visit.text("reason"))
     return f"Task {task_id} is {state}."
+
+
+@section.action("task/pause")
+async def pause(visit: Visit) -> str:
+    await visit.client.tasks.pause(task_id := visit.required("id"))
+    return f"Paused task {task_id} and its descendants. Their running steps finish first."
+
+
+@section.action("task/resume")
+async def resume(visit: Visit) -> str:
+    await visit.client.tasks.resume(task_id := visit.required("id"))
+    return f"Resumed task {task_id}."
 
 
 @section.action("task/priority")

@@ -103,3 +103,32 @@ async def test_a_queued_workflow_leads_to_the_approval_of_the_one_ahead() -> Non
         found = await chain(d, "workflow", "second")
         assert found.texts("strong") == ["Workflow second", "Workflow größe", "Node ok"]
         assert found.all(".button")[0].attrs["href"] == "/approval?workflow=gr%C3%B6%C3%9Fe&node=ok"
+
+
+async def test_a_paused_run_is_resumed_from_its_page_or_its_childs() -> None:
+    async with dashboard() as d, worker("q") as client:
+        run = (await client.tasks.submit("q")).task_id
+        child = await child_of(client, "q", TaskSpec("q"))
+        for shown in (run, child):
+            await d.press(await d.get("task", id=run), "Pause task")
+            assert await client.tasks.claim(["q"]) == []
+            await d.press(await d.get("task", id=shown), "Resume task")
+        assert [one.task_id for one in await client.tasks.claim(["q"], wait_ms=1_000)] == [child]
+
+
+async def test_a_dead_run_is_cleaned_up_and_shows_the_cleanup_that_failed() -> None:
+    async with dashboard() as d, worker("q") as client:
+        run = (await client.tasks.submit("q")).task_id
+        (held,) = await client.tasks.claim(["q"])
+        parent = Parent(run, held.fencing_token, cleanup=True)
+        (cleanup,) = await client.tasks.submit_many([TaskSpec("q")], parent=parent)
+        await client.tasks.fail(held, "bug", retryable=False)
+        await d.press(await d.get("task", id=run), "Cancel and clean up")
+        (held,) = await client.tasks.claim(["q"], wait_ms=1_000)
+        assert "Retry" not in (await d.get("task", id=run)).texts("button")
+        await client.tasks.fail(held, "no such machine", retryable=False)
+        assert f"{cleanup.task_id} dead" in (await d.get("task", id=run)).texts("dd")
+        found = await chain(d, "task", run)
+        assert "no such machine" in found.text
+        await d.press(found, "Retry")
+        assert [one.task_id for one in await client.tasks.claim(["q"])] == [cleanup.task_id]
