@@ -96,7 +96,8 @@ def check_out(root: Path, repository: str) -> str:
     source = Path(repository)
     is_git = (source / ".git").exists() or (source / "HEAD").is_file()
     if source.is_dir() and not is_git:
-        shutil.copytree(source, root, symlinks=True, dirs_exist_ok=True)
+        store = shutil.ignore_patterns(".coord")  # its sockets cannot be copied
+        shutil.copytree(source, root, symlinks=True, ignore=store, dirs_exist_ok=True)
         _git(root, "init")
     else:
         # Only this command gets the worker's environment, for SSH agents and credential helpers.
