@@ -95,6 +95,8 @@ async def write(account: str, balance: int, grant) -> None:
 class shop:
     async def reserve(order):
         world.model("reserve", order)
+    async def unreserve(order):
+        world.model("unreserve", order)
     async def ship(parcel):
         return world.model("ship", parcel)
 """,
@@ -184,7 +186,7 @@ _ARGUMENTS: dict[str, Any] = {
     "Case": {"orders": [10], "refund": 10},
     "Order": {"customer": "ann", "cents": 100},
 }
-_SIGNALS = {"waits.ship": 40, "mailboxes.review": True}
+_SIGNALS = {"waits.ship": 40, "migrating.collect": 1, "mailboxes.review": True}
 
 
 def programs() -> Iterator[Program]:

@@ -95,6 +95,13 @@ async def test_a_key_is_never_silently_ignored(http) -> None:
     assert len({one["session_id"] for one in sessions}) == 2
 
 
+async def test_a_task_is_found_by_its_key(cluster, http) -> None:
+    key = {"queue": "q", "idempotency_key": "order-7"}
+    assert (await call(http, "Tasks/Find", key))["task_id"] == ""
+    (task,) = (await call(http, "Tasks/Submit", {"tasks": [key]}))["tasks"]
+    assert (await call(http, "Tasks/Find", key))["task_id"] == task["task_id"]
+
+
 async def test_errors_have_the_reasons_of_grpc(cluster, http) -> None:
     assert await refusal(http, "Tasks/Get", {"task_id": "t9"}) == (404, "TASK_NOT_FOUND")
     assert await refusal(http, "Tasks/Submit", {"tasks": [{}]}) == (400, "INVALID_ARGUMENT")

@@ -4,8 +4,13 @@ import asyncio
 from collections import defaultdict
 from typing import NamedTuple
 
-from agentnode import Retry
+from agentnode import Agent, Retry
 from tests.combination.parts import Feature, left_out
+
+
+@Agent(queue="recalls").task()
+async def _recall() -> None:
+    """Each run looks for one, so that forks, deploys and restores also meet the step of `find`."""
 
 
 class _Try(NamedTuple):
@@ -43,6 +48,8 @@ class Retrying(Feature):
             backoff_multiplier_permille=second_ms * 1_000 // first_ms,
             retry_jitter_permille=1,
         )
+        if await _recall.find(answer.order.item):
+            raise AssertionError("found a task that was never submitted")
         try:
             with ctx.retrying(retry, timeout_ms=20):
                 answer.notes["stock"] = await ctx.step(reserve, answer.order.item)

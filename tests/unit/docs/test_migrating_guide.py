@@ -26,6 +26,8 @@ def mail_receipt(order: str) -> None:
     call(f"mail {order}")
 async def reserve(order: str) -> None:
     call(f"reserve {order}")
+async def unreserve(order: str) -> None:
+    call(f"unreserve {order}")
 async def ship(parcel: str) -> str:
     call(f"ship {parcel}")
     return f"shipped {parcel}"
@@ -68,7 +70,7 @@ async def test_an_order_survives_outages_a_crash_and_a_repeated_checkout(project
     task_id = await guide.on_checkout("o1")
     await cluster.advance(hours=1)
     await project.run("kill -9 $!\nagentnode run fulfillment.py")
-    await guide.on_packed(task_id, "p1")
+    await guide.on_packed("o1", "p1")
     assert await guide.fulfill.handle(task_id).result() == "shipped p1"
     await cluster.advance(hours=2)
     assert await guide.on_checkout("o1") == task_id
@@ -123,3 +125,38 @@ async def test_a_job_with_one_attempt_runs_again_after_a_crash(cluster):
     cluster.work(agent)
     await handle.result()
     assert len(starts) == 2
+
+
+async def test_only_a_cancelled_order_is_restocked(project, cluster, shop):
+    guide = project.load("reservations.py")
+    await project.run("agentnode run reservations.py")
+    cancelled, collected = await guide.hold.map(["o1", "o2"])
+    await cluster.advance(seconds=5)
+    await cancelled.cancel()
+    await collected.signal("collected")
+    await cluster.advance(seconds=5)
+    assert shop.calls == {"reserve o1": 1, "reserve o2": 1, "unreserve o1": 1}
+
+
+async def test_payments_start_one_run_whose_state_can_be_read(project, cluster):
+    guide = project.load("invoices.py")
+    await project.run("agentnode run invoices.py")
+    assert await guide.paid_so_far(cluster.client, "o1") == 0
+    await asyncio.gather(*(guide.on_payment("o1", 100, 30, one) for one in ("e1", "e1", "e2")))
+    await cluster.advance(seconds=5)
+    assert await guide.paid_so_far(cluster.client, "o1") == 60
+    await guide.on_payment("o1", 100, 40, "e3")
+    assert await (await guide.collect.find("o1")).result() == 100
+    with pytest.raises(CoordError) as late:
+        await guide.on_payment("o1", 100, 1, "e4")
+    assert late.value.reason == "TASK_FINISHED"
+
+
+async def test_an_update_is_validated_and_answered(project, cluster):
+    guide = project.load("carts.py")
+    await project.run("agentnode run carts.py")
+    for by, accepted, count in (2, True, 2), (-3, False, 2), (-1, True, 1):
+        assert await guide.change(cluster.client, "ann", by) == {
+            "accepted": accepted,
+            "count": count,
+        }

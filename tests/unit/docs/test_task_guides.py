@@ -69,6 +69,10 @@ async def test_waits(open_page, cluster):
     assert await guide.ship.handle(project.variables["task"]).result() == "order-7: 40 paid"
     assert await twice.result() == "order-8: 40 paid"
 
+    for _ in range(2):
+        await guide.on_order_paid("order-9", "event-2")
+    assert await (await guide.ship.find("order-9")).result() == "order-9: 40 paid"
+
 
 async def test_streaming(open_page, cluster):
     page, project = await open_page("guides/streaming.md")
