@@ -28,6 +28,7 @@ nav:
       - guides/steps.md
       - guides/waits.md
       - guides/children.md
+      - guides/cleanup-and-pause.md
       - guides/costs.md
       - guides/testing.md
       - guides/deploying.md

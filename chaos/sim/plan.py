@@ -137,6 +137,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.1, storm_s=5.0),
         Profile("run-locks", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
                 late=0.1, think_s=0.02, storm_s=5.0, chunk_bytes=8_000),
+        Profile("controls", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
+                late=0.1, think_s=0.02, storm_s=5.0, chunk_bytes=8_000),
         Profile("topics", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
                 late=0.1, think_s=0.1, storm_s=5.0, chunk_bytes=8_000),
         Profile("mailboxes", (*KILLS, *LINKS, *POWER, "transfer"), (4_000, 20_000), (40, 120),
@@ -338,6 +340,7 @@ def _level_of(seed: int, nodes: int, profile: Profile) -> int:
     """Draw a feature level: usually the highest, sometimes that of a release."""
     rng = Random(f"level/{seed}/{nodes}")
     at_highest = profile.workflows or profile.name in (
+        "controls",
         "mailboxes",
         "operators",
         "run-locks",

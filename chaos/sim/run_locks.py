@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from chaos.sim.controls import ControlChecks
 from chaos.sim.stopping import StopChecks
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
@@ -79,19 +80,24 @@ class LockChecks:
         self._left: set[_Grant] = set()  # whose blocks have ended, but that may wait for a worker
         self._seen: set[tuple[int, int]] = set()  # sessions and sequence numbers
         self._stops = StopChecks()
+        self._controls = ControlChecks()
+        self._has_controls = False
 
     def check(
         self, machine: Machine, batch: Batch, applied: Applied, *, restores: bool = False
     ) -> str:
         """Return what is wrong after an entry, or ""."""
         state = machine.state
-        if not self._highest and not state.lock_tables.blocks.rows.size:
+        self._has_controls |= state.task_tables.family.controls.in_use
+        if not (self._highest or state.lock_tables.blocks.rows.size or self._has_controls):
             return ""
         commands = [*self._executed(batch, applied)]
         wrong = [*self._changes(state, commands, restores), *self._holders(state)]
         held = {one.block: one.name[1] for one in self._grants.values() if one.block}
         told = {at: name for at, name in held.items() if _was_told(state, at)}
         wrong += self._stops.check(state, commands, held, told)
+        if self._has_controls:
+            wrong += self._controls.check(state, commands, is_settled=not machine.has_chores)
         if not machine.has_chores and not state.ctx.restoring:
             wrong += [*self._of_ended_tasks(state), *_forgotten(state, self._left)]
         return wrong[0] if wrong else ""

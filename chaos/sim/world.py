@@ -29,6 +29,7 @@ from chaos.sim.promises import Promises, history_digest
 from chaos.sim.timers import QuietClient, TimerChecks
 from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
+from chaos.sim.workloads.controls import ControlsClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.half_open import HalfOpenClient
 from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
@@ -53,6 +54,7 @@ _CLIENTS: dict[str, tuple[type[SimClient], int]] = {  # with the feature level t
     "mailboxes": (MailboxClient, 8),
     "operators": (OperatorClient, 9),
     "quiet": (QuietClient, 0),
+    "controls": (ControlsClient, 12),
     "run-locks": (RunLocksClient, 11),
     "topics": (TopicsClient, 8),
 }

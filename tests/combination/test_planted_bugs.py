@@ -48,6 +48,16 @@ async def leaks_a_child(original, ctx, function, *args):
 
 # For each law: a case, a function of the product, and its replacement, which gets the original.
 BUGS = {
+    "a_paused_task_starts_nothing": (
+        "submit+pause",
+        "coord.core.children.controls.set_paused",
+        returns(None),
+    ),
+    "a_cleanup_follows_the_end_of_its_run": (
+        "submit+cleanup+cancel",
+        "coord.core.tasks.controls.Controls.exit",
+        lambda original, controls, serial, state: original(controls, serial, 4),
+    ),
     "a_hard_budget_admits_no_request_once_it_is_spent": (
         "submit+cap+crash",
         "coord.core.tasks.attempts.hard_budgets.obstacle_to_request",

@@ -34,14 +34,14 @@ _BUDGETS = (2, 3, 4, 8, 500, 500)
 class LockTrial:
     """`accepted` counts the commands that were not refused, by their class."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, moves: type[LockMoves] = LockMoves) -> None:
         self.accepted: Counter[str] = Counter()
         self._rng = Random(f"lock-trial/{seed}")
         self._limits = replace(LIMITS, max_expiries_per_batch=self._rng.choice(_BUDGETS))
         self._machine = new_machine(self._limits)
         self._twin: Machine | None = None  # continues from a snapshot
         self._checks = LockChecks()
-        self._clients = [LockMoves(seed, number) for number in range(4)]
+        self._clients = [moves(seed, number) for number in range(4)]
         self._sessions = [0] * len(self._clients)
         self._now_ms = self._entries = 0
 

@@ -124,6 +124,7 @@ class LockMoves:
         waited = [f"{LOCK_SIGNAL}{one}" for one, block in blocks.items() if not block.answer]
         family = state.task_tables.family
         children = [state.tasks[one] for one in family.children.get(task.serial) or ()]
+        children = [one for one in children if not family.is_cleanup(one.serial)]
         waited += [TASK_SIGNAL + one.task_id for one in children if not one.finished]
         if waited and (self.drains or self._is_ordered or len(waited) > 2 or rng.random() < 0.8):
             return self._suspend(state, task, waited)
@@ -189,9 +190,11 @@ class LockMoves:
 class RunLocksClient(SimClient):
     """Sends the requests that `LockMoves` chooses from the leader's state."""
 
+    moves = LockMoves
+
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._moves = LockMoves(self._plan.seed, self.number)
+        self._moves = self.moves(self._plan.seed, self.number)
         self._move: Move | None = None
 
     def _next(self) -> None:

@@ -38,8 +38,9 @@ def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tu
 def _until(tables: TaskTables, run: int) -> str:
     controls, name = tables.family.controls, task_id_of(run)
     if run in controls.exits:
-        if controls.active.newest(run):
-            return f"until the descendants and later cleanups of {name} have ended"
+        if child := controls.active.newest(run):
+            who = task_id_of(child) if child in tables.tasks else f"a child of {name}"
+            return f"until {who} and its descendants have ended"
         return f"until the work of {name} has stopped"
     if tables.tasks[run].finished:
         return f"until {name} completes after a retry, is cancelled or is purged"

@@ -73,4 +73,6 @@ def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> No
     controls.review(task.serial)
     if exits:
         set_paused(ctx, tables, task.serial, paused=False)
+        if controls.has_cleanups(task.serial):  # they precede those of its callers
+            mark_active(tables, task.serial)
         controls.exit(task.serial, int(task.state))

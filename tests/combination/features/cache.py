@@ -14,6 +14,7 @@ class Cache(Feature):
             ("batch", "board", "commit", "lock", "request", "send"), "a hit would omit the write"
         ),
         "workspace": "a named workspace takes a lock, and a snapshot has its task's ID",
+        "cleanup": "a result may refer to what the cleanup releases",
         "debounce": "a delayed task always runs",
         "restarted": "the result belongs to other arguments",
         "forked": "a fork always runs",
@@ -22,6 +23,6 @@ class Cache(Feature):
     }
 
     async def took_effect(self):
-        if self.trial.has("node") and self.trial.has("children"):  # depends on its run
+        if self.trial.has("node") and self.trial.has("children", "retrying"):  # depends on its run
             return all(task.spec.cache_ms for task in self.trial.work)
         return any(task.cached_from for task in self.trial.work)

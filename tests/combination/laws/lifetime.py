@@ -30,3 +30,16 @@ async def a_run_stays_on_its_version(trial):
             run = trial.run_of.get(call.task_id)
             if call.release == "canary" or call.release != first.setdefault(run, call.release):
                 yield f"{run} ran on the {call.release} release"
+
+
+async def a_cleanup_follows_the_end_of_its_run(trial):
+    if not (cleanup := trial.features.get("cleanup")):
+        return
+    last = {task_id: (state, at) for task_id, state, at in cleanup.ran}
+    for task in map(trial.tasks.get, cleanup.registered):
+        state, at = last.get(task.task_id, ("", 0))
+        if task.state.name in ("COMPLETED", "CANCELLED"):
+            if state != task.state.name.lower() or at < task.finished_unix_ms:
+                yield f"{task.task_id} is {task.state.name}, but its cleanup saw {state!r} at {at}"
+        elif state == "completed":
+            yield f"{task.task_id} was cleaned up while it is {task.state.name}"

@@ -26,3 +26,10 @@ async def a_changed_priority_applies(trial):
     for lower, higher in combinations(starts, 2):
         if lower.order.tenant == higher.order.tenant and lower.began < higher.began:
             yield f"{lower.task_id} started before {higher.task_id}, which has a higher priority"
+
+
+async def a_paused_task_starts_nothing(trial):
+    for pause in [part for part in trial.parts if part.name == "pause"]:
+        for call in trial.model.calls:
+            if call.task_id in pause.paused and call.began in pause.period:
+                yield f"{call.task_id} began its {call.stage} call while it was paused"

@@ -1,11 +1,14 @@
 """`ctx.on_exit`, judged by what the handlers have done."""
 
 import asyncio
+import weakref
+from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, TaskContext
 from coord.client import BulkAction, CoordError, TaskFilter, TaskState
+from coord.node.runtime.driver import Driver
 from coord.testing import crash_everywhere
 from tests.support.deployments import checked_cluster
 
@@ -15,21 +18,21 @@ both_rules = pytest.mark.parametrize("strict", [False, True])
 class Shop:
     def __init__(self, strict=True):  # noqa: C901
         self.agent, self.log = Agent(queue="q", strict=strict), []
-        task, note = self.agent.task, self.log.append
+        task, shop = self.agent.task, weakref.ref(self)  # so the log is no part of a step's data
 
         async def use(name: str) -> None:
             try:
                 await asyncio.sleep(100)
             finally:
                 await asyncio.sleep(40)  # several leases
-                note(f"{name} stopped")
+                shop().log.append(f"{name} stopped")
 
         @task(total_timeout_ms=30_000, cache_ms=600_000)
         async def give_back(ctx: Context, name: str) -> None:
             await asyncio.sleep(1)
             if name == "broken":
                 raise PermanentError("the provider is down")
-            note(f"{name} {ctx.exit_state}")
+            shop().log.append(f"{name} {ctx.exit_state}")
 
         @task()
         async def run(ctx: Context, plan: list[str]) -> None:
@@ -65,7 +68,7 @@ class Shop:
         self.run, self.flow, self.plain, self.give_back = run, flow, plain, give_back
 
     async def started(self, cluster, *plan):
-        self.workers = cluster.work(self.agent)
+        cluster.work(self.agent)
         handle = await self.run.submit(list(plan))
         await cluster.advance(5)
         return handle
@@ -122,11 +125,11 @@ async def test_a_cancelled_run_cleans_up_after_its_work(plan, expected):
 async def test_a_plain_handler_cleans_up_after_a_bulk_cancellation_in_a_full_queue(strict):
     async with checked_cluster() as cluster:
         cluster.work((shop := Shop(strict)).agent)
-        await cluster.client.queues.set("q", quota_tasks=1)
+        await cluster.client.queues.configure("q", quota_tasks=1)
         await shop.plain.submit()
         await cluster.advance(60)
         bulk = cluster.client.bulk
-        await bulk.apply(await bulk.plan(BulkAction.CANCEL, TaskFilter("q")))
+        await bulk.run(await bulk.count(BulkAction.CANCEL, TaskFilter(queue="q")))
         await cluster.advance(5)
         assert shop.log == ["a cancelled"]
 
@@ -138,7 +141,7 @@ async def test_a_dead_run_can_be_retried_and_cleans_up_when_it_is_purged():
         await cluster.advance(5)
         assert shop.log == []
         bulk = cluster.client.bulk
-        await bulk.apply(await bulk.plan(BulkAction.DELETE, TaskFilter("q")))
+        await bulk.run(await bulk.count(BulkAction.DELETE, TaskFilter(queue="q")))
         await cluster.advance(5)
         assert shop.log == ["a dead"]
 
@@ -186,10 +189,11 @@ async def test_a_fork_cannot_share_a_cleanup(strict):
 @both_rules
 async def test_a_crash_registers_no_second_cleanup(strict):
     async def scenario(cluster):
-        await Shop(strict).started(cluster, "a")
+        await (shop := Shop(strict)).started(cluster, "a")
         await cluster.advance(60)
         tasks = await cluster.client.tasks.list("q")
         assert [one.state for one in tasks] == [TaskState.COMPLETED] * 2
+        assert set(shop.log) == {"a completed"}
 
     await crash_everywhere(scenario)
 
@@ -197,5 +201,14 @@ async def test_a_crash_registers_no_second_cleanup(strict):
 async def test_a_script_waits_for_its_cleanups():
     async with checked_cluster():
         shop = Shop()
-        await shop.agent.arun(shop.run, ["a", "b"])
+        await asyncio.to_thread(shop.agent.run, shop.run, ["a", "b"])
         assert shop.log == ["b completed", "a completed"]
+
+
+async def test_level_11_refuses_cleanups_and_pauses(monkeypatch):
+    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=11))
+    async with checked_cluster() as cluster:
+        handle = await Shop().started(cluster, "a")
+        for call in handle.result, handle.pause:
+            with pytest.raises(CoordError, match="feature level 12"):
+                await call()

@@ -1,6 +1,7 @@
 """Pausing and resuming one run."""
 
 import asyncio
+import weakref
 
 import pytest
 
@@ -11,16 +12,21 @@ from tests.support.deployments import checked_cluster
 both_rules = pytest.mark.parametrize("strict", [False, True])
 
 
+class Log(list):
+    """Steps reach it through a weak reference, so it is no part of their data."""
+
+
 def application(strict=True):  # noqa: C901
-    agent, log = Agent(queue="q", strict=strict), []
+    agent, log = Agent(queue="q", strict=strict), Log()
+    outside = weakref.ref(log)
 
     async def work(name: str, seconds: int = 2) -> None:
-        log.append(name)
+        outside().append(name)
         await asyncio.sleep(seconds)
 
     async def flaky() -> None:
-        await work("b" if log else "a")
-        if len(log) == 1:
+        await work("b" if outside() else "a")
+        if len(outside()) == 1:
             raise ConnectionError
 
     @agent.task(max_attempts=1)
@@ -28,7 +34,7 @@ def application(strict=True):  # noqa: C901
         async def both() -> None:
             await ctx.step(work, "a")
             async with asyncio.timeout(3):
-                await ctx.once(work, "b")
+                await ctx.once(work, "b", key="b")
 
         if shape == "child":
             await ctx.call(run, "steps")
@@ -103,7 +109,7 @@ async def test_a_paused_run_keeps_its_signals():
         assert log == []
         await handle.resume()
         await handle.result()
-        with pytest.raises(CoordError, match="already COMPLETED"):
+        with pytest.raises(CoordError, match="already completed"):
             await handle.pause()
 
 
@@ -139,16 +145,17 @@ async def test_a_child_stays_paused_when_its_parent_is_resumed():
 
 @both_rules
 async def test_a_plain_handler_is_paused_between_two_tries(strict):
-    agent, log = Agent(queue="q", strict=strict), []
+    agent, log = Agent(queue="q", strict=strict), Log()
+    outside = weakref.ref(log)
 
     def flaky() -> None:
-        log.append("try")
-        if len(log) == 1:
+        outside().append("try")
+        if len(outside()) == 1:
             raise ConnectionError
 
     @agent.task(max_attempts=1)
     def run(ctx: TaskContext) -> None:
-        with ctx.retrying(Retry(3, 400)):
+        with ctx.retrying(Retry(3, backoff_initial_ms=400)):
             ctx.step(flaky)
 
     async with checked_cluster() as cluster:
