@@ -5,7 +5,7 @@ import weakref
 
 from agentnode import Context, days, key
 from coord.client import Task, TaskState
-from tests.combination.world import Answer, Call, Order, Run
+from tests.combination.world import MAX_ATTEMPTS, Answer, Call, Order, Run
 
 
 def left_out(observer):
@@ -64,6 +64,8 @@ class Feature(Part):
 
 
 class Event(Part):
+    max_attempts = MAX_ATTEMPTS  # of each task; 0 declares no retry policy
+
     async def accompany(self) -> None:
         self.run, self.call = await self.trial.run_in_its_last_call()
         self.trial.note(f"{self.name} hits {self.run}")

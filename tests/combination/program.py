@@ -2,7 +2,7 @@
 
 from agentnode import Agent, Context, Result, Retry, days
 from tests.combination.parts import left_out
-from tests.combination.world import MAX_ATTEMPTS, QUEUE, WORK, Answer, Order
+from tests.combination.world import QUEUE, WORK, Answer, Order
 
 
 class Program:
@@ -15,7 +15,7 @@ class Program:
         for feature in self.features:
             options |= feature.agent_options(self)
         self.agent = Agent(queue=QUEUE, **options)
-        self.basics = {"retry": Retry(MAX_ATTEMPTS), "retention_ms": days(2)}
+        self.basics = {"retry": Retry(trial.event.max_attempts), "retention_ms": days(2)}
         self.options = {**self.basics, "limits": {}}
         if is_renamed:
             self.options |= {"name": WORK[1], "aliases": [WORK[0]]}

@@ -4,6 +4,8 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Any
 
+import httpx
+
 from agentnode import Context
 from coord.client import Task, TaskState
 
@@ -47,7 +49,7 @@ class Call:
     text: str  # unique, so that a result can be traced to its call
     began: int
     ended: int = 0
-    outcome: str = ""  # "answered", "failed" or "interrupted"
+    outcome: str = ""  # "answered", "failed", "HTTP 500" or "interrupted"
 
 
 @dataclass(eq=False)
@@ -89,6 +91,7 @@ class Model:
         self._now = now
         self.calls: list[Call] = []
         self.fails_for: set[str] = set()  # task IDs
+        self.has_incident = False
 
     def begin(self, ctx: Context, order: Order, stage: str, release: str) -> Call:
         call = Call(ctx.task_id, order, stage, release, f"draft {len(self.calls)}", self._now())
@@ -101,6 +104,10 @@ class Model:
             call.outcome = "failed" if call.task_id in self.fails_for else "answered"
         finally:
             call.ended, call.outcome = self._now(), call.outcome or "interrupted"
+        if self.has_incident:
+            call.outcome, body = "HTTP 500", {"model": "m", "messages": []}
+            request = httpx.Request("POST", "http://127.0.0.1/v1/messages", json=body)
+            httpx.Response(500, request=request).raise_for_status()
         if call.outcome == "failed":
             raise ConnectionError("the model is down")
         return call.text

@@ -18,7 +18,8 @@ from tests.support.provider_formats import respond
 
 class Provider:
     """Treats its requests as the script says, and further ones as its last entry: "ok", "hang",
-    "timeout", "refuse", an HTTP status, or a function that changes the pieces of the answer."""
+    "timeout", "refuse", "drop" (the connection), "cut" (it in the body), an HTTP status, or a
+    function that changes the pieces of the answer."""
 
     def __init__(self, *script: Any, library: Any = httpx2, message: str = "no") -> None:
         self.requests: list[dict[str, Any]] = []
@@ -51,6 +52,8 @@ class Provider:
         if action in ("timeout", "refuse"):
             errors = {"timeout": self._library.ReadTimeout, "refuse": self._library.ConnectError}
             raise errors[action]("failed")
+        if action == "drop":
+            raise self._library.RemoteProtocolError("Server disconnected")
         if isinstance(action, int):
             details = [{"retryDelay": "600s"}] if action == 429 else []
             error = {"code": action, "message": self._message, "details": details}
@@ -61,8 +64,12 @@ class Provider:
         headers = {"content-type": form}
         if pieces[0].startswith(b"\x1f\x8b"):
             headers["content-encoding"] = "gzip"
-        body = content(pieces, action == "hang")
+        body = content(self._cut(pieces) if action == "cut" else pieces, action == "hang")
         return self._library.Response(200, headers=headers, content=body)
+
+    def _cut(self, pieces: list[bytes]) -> Any:
+        yield from pieces[: len(pieces) // 4]
+        raise self._library.ReadError("Connection reset")
 
 
 async def start(cluster: Any, handler: Any, *, strict: bool = True, **options: Any) -> Any:

@@ -89,7 +89,7 @@ def connect(engine: Engine) -> Connection:
 def _is_unavailable(error: Exception, engine: Engine) -> bool:
     if state := _state(error):
         return state.startswith(_UNAVAILABLE_STATES)
-    if type(error).__name__ == "TargetServerAttributeNotMatched":  # asyncpg has found no primary
+    if "hosts match the target attribute" in str(error):  # asyncpg has found no primary
         return True
     is_of_driver = isinstance(error, exc.OperationalError | exc.InterfaceError)
     is_of_network = isinstance(error, OSError) or (is_of_driver and engine.name == "postgresql")

@@ -448,3 +448,27 @@ async def test_a_strict_attempt_that_fails_before_any_request_costs_nothing(stri
             "tokens": charged,
             "emails": 2,
         }
+
+
+@pytest.mark.parametrize("delay_s", [0, 10], ids=["earlier", "later"])
+async def test_a_timer_fires_while_a_request_waits(cluster, delay_s):
+    agent, fired = Agent(strict=True), []
+
+    @agent.task(limits={"tokens": 1})
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask, "ann")
+        second = asyncio.create_task(ctx.step(ask, "ann"))
+        await ctx.step(asyncio.sleep, delay_s)
+        await ctx.sleep(120_000)
+        await ctx.once(fired.append, True, key="remind")
+        await second
+
+    await cluster.client.limits.set("tokens", budget=LimitBudget(PRICE, hard=True))
+    cluster.work(agent)
+    run = await work.submit()
+    await cluster.advance(100)
+    assert "hard budget 'tokens'" in (await cluster.client.tasks.explain(run.task_id)).summary
+    assert (await states(cluster, [run]), fired) == ({TaskState.READY: 1}, [True])
+    assert provider.bills["ann"] == PRICE
+    await cluster.client.limits.set("tokens", budget=LimitBudget(3 * PRICE, hard=True))
+    await run.result()

@@ -4,11 +4,13 @@ import asyncio
 
 import pytest
 import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import create_async_engine
 
 from agentnode import Agent, Context, Retry, TaskContext
+from agentnode.base.outage import outage_delay_ms
 from coord.client import Breaker, TaskFailedError
 from coord.integrations.sql import transaction
-from coord.integrations.sql.database import is_transient
+from coord.integrations.sql.database import connect, is_transient, off_loop
 from tests.support.databases import book
 from tests.support.ports import free_port
 
@@ -128,3 +130,11 @@ async def test_a_connection_to_a_demoted_primary_is_replaced(cluster, postgresql
         pooled.exec_driver_sql("SET default_transaction_read_only = on")
     await (await start(cluster, engine)).result()
     assert postgresql.rows() == {1: "tea", 2: "tea"}
+
+
+@pytest.mark.parametrize("async_database", ["asyncpg"], indirect=True)
+async def test_it_is_an_outage_if_no_server_has_the_required_role(async_database):
+    url = async_database[1].update_query_dict({"target_session_attrs": "standby"})
+    with pytest.raises(Exception, match="target attribute") as raised:
+        await off_loop(create_async_engine(url), connect)
+    assert outage_delay_ms(raised.value) == 0

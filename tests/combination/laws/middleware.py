@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 
 _RETRIED = ("reserve", "book_draft")  # the steps that fail in `ctx.retrying`
+_ERRORS = ("failed", "HTTP 500")
 
 
 async def middleware_follows_each_run(trial):
@@ -10,7 +11,7 @@ async def middleware_follows_each_run(trial):
         return
     if seen.open or not all(seen.uses):
         yield f"{seen.uses.count(False)} steps had no connection, and {seen.open} left theirs open"
-    failed = Counter(call.task_id for call in trial.model.calls if call.outcome == "failed")
+    failed = Counter(call.task_id for call in trial.model.calls if call.outcome in _ERRORS)
     reported = Counter(task_id for task_id, name in seen.errors if name not in _RETRIED)
     callers = {call.task_id for call in trial.model.calls}
     for task_id in callers:

@@ -21,7 +21,7 @@ from tests.support.offline import checked
 from tests.support.pages import DOCS
 
 PRELUDE = """
-import asyncio, datetime as dt, functools, logging, os, random, secrets, time, uuid
+import asyncio, dataclasses, datetime as dt, functools, logging, os, random, secrets, time, uuid
 from datetime import date, datetime
 from time import time as clock
 from agentnode import Agent, Context, Registry, TaskContext, current_context
@@ -68,6 +68,29 @@ class Mailer:
         raise SystemExit("the scan ran the user's code")
 
 mailer = Mailer()
+
+class Office:
+    def __init__(self, mailer):
+        self.given = mailer
+        self.own = Mailer()
+
+@dataclasses.dataclass
+class Desk:
+    mailer: Mailer
+
+@dataclasses.dataclass
+class Note:
+    def __post_init__(self):
+        self.at = time.time()  # in post_init
+
+def annotated(one: Mailer):
+    return one.day()
+
+def apply(callback):
+    return callback()
+
+async def in_step(ctx, callback):
+    return await ctx.step(callback)
 """
 NUMBERS = itertools.count()
 
@@ -115,6 +138,14 @@ def app(body, last="await ctx.wait('go')"):
         ("await asyncio.gather(fetch())", "in fetch", "ctx.now()"),
         ("x = cached()", "in cached", "ctx.uuid()"),
         ("x = mailer.subject()", "in day", "ctx.now()"),
+        ("x = Office(Mailer()).given.subject()", "in day", "ctx.now()"),
+        ("x = Office(None).own.subject()", "in day", "ctx.now()"),
+        ("x = Desk(unknown).mailer.subject()", "in day", "ctx.now()"),
+        ("x = annotated(unknown)", "in day", "ctx.now()"),
+        ("x = Note()", "in post_init", "ctx.now()"),
+        ("x = apply(int), apply(stamp)", "in stamp", "ctx.now()"),
+        ("x = await asyncio.to_thread(stamp)", "in stamp", "ctx.now()"),
+        ("x = sorted('ab', key=lambda _: random.random())  # here", "here", "ctx.random()"),
         ("own = Mailer()\nx = own.subject()", "in day", "ctx.now()"),
     ],
 )
@@ -134,6 +165,7 @@ def test_a_read_is_reported_with_its_line_and_remedy(load, body, marker, remedy)
         "async def inner():\n    return stamp()\nawait ctx.step(inner)",
         "await ctx.step(asyncio.wait_for, fetch(), 5, key='k')",
         "await recorded(ctx)",
+        "await in_step(ctx, stamp)\nawait ctx.step(Office(mailer).given.day)\nunknown.day()",
         "random = await ctx.random()\nx = random.random(), (await ctx.now()).date()",
         "own = random.Random(7)\nx = own.random(), own.choice('ab')",
         "x = uuid.uuid5(uuid.NAMESPACE_URL, 'a'), datetime(2030, 1, 1), time.gmtime(0)",
@@ -231,3 +263,37 @@ def test_the_examples_and_the_manual_are_clean(tmp_path):
 def test_a_method_of_a_compiled_pattern_is_not_a_read(load):
     module = load("import re\nWORD = re.compile('a')\n" + app("x = WORD.sub('b', 'a')"))
     assert not nondeterminism_warnings(module.agent.registry)
+
+
+RACE = """
+tasks = [asyncio.create_task(event.wait()), asyncio.create_task(ctx.sleep(600_000))]
+_, (other,) = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+other.cancel()
+"""
+
+
+def strict_app(body):
+    return app(f"event = asyncio.Event()\n{body}").replace("Agent()", "Agent(strict=True)")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "await asyncio.wait_for(event.wait(), 600)",
+        "async with asyncio.timeout(600):\n    await queue.get()",
+    ],
+)
+def test_a_timeout_on_an_event_is_reported(load, body):
+    (warning,) = nondeterminism_warnings(load(strict_app(body)).agent.registry)
+    assert "Race the wait against ctx.sleep" in warning
+
+
+async def test_the_race_that_the_warning_suggests_replays_without_waiting(load, cluster):
+    module = load(strict_app(RACE))
+    assert not nondeterminism_warnings(module.agent.registry)
+    cluster.work(module.agent)
+    handle = await module.job.submit()
+    await cluster.advance(700)
+    await handle.signal("go", True)
+    await cluster.advance(5)
+    assert (await handle.status()).name == "COMPLETED"

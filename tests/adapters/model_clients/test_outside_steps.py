@@ -1,0 +1,106 @@
+"""A strict replay does not silently repeat a model request that was made outside a step."""
+
+from __future__ import annotations
+
+import linecache
+import re
+
+import pytest
+from structlog.testing import capture_logs
+
+from tests.support.extras import needs_extra
+
+needs_extra("model-tests", "langgraph", "openai-agents", "pydantic-ai")
+
+import agents
+import pydantic_ai
+from pydantic_ai.models.openai import OpenAIChatModel
+from pydantic_ai.providers.openai import OpenAIProvider
+
+from agentnode import Context, TaskContext
+from tests.support.model_ways import GPT
+from tests.support.provider_formats import TEXT
+from tests.support.scripted_provider import Provider, start
+
+pytestmark = pytest.mark.slow
+
+
+async def unmetered(provider):
+    return (await provider.openai().responses.create(model=GPT, input="Hi")).output_text  # sends
+
+
+async def second_agent(provider):
+    model = OpenAIChatModel(GPT, provider=OpenAIProvider(openai_client=provider.ways().gpt))
+    return (await pydantic_ai.Agent(model).run("Hi")).output  # sends
+
+
+async def streamed(provider):
+    agent = agents.Agent("a", model=agents.OpenAIResponsesModel(GPT, provider.openai()))
+    config = agents.RunConfig(tracing_disabled=True)
+    result = agents.Runner.run_streamed(agent, "Hi", run_config=config)
+    async for _ in result.stream_events():  # sends
+        pass
+    return result.final_output
+
+
+async def reason_of(cluster, handle):
+    await cluster.advance(120)
+    return (await cluster.client.tasks.get(handle.task_id)).parked
+
+
+@pytest.mark.parametrize("ask", [unmetered, second_agent, streamed])
+async def test_it_warns_then_parks_and_keep_allows_it(cluster, ask):
+    provider = Provider()
+
+    async def work(ctx: Context):
+        text = await ask(provider)
+        await ctx.wait("send")
+        return text
+
+    with capture_logs() as logs:
+        handle = await start(cluster, work)
+        assert not await reason_of(cluster, handle)
+    (line,) = re.findall(r"request at test_outside_steps.py:(\d+) is outside a step", str(logs))
+    assert "# sends" in linecache.getline(__file__, int(line))
+    await handle.signal("send", True)
+    assert f":{line} is outside a step" in await reason_of(cluster, handle)
+    assert len(provider.requests) == 1
+    await cluster.client.tasks.resolve(handle.task_id, keep=True)
+    assert (await handle.result(), len(provider.requests)) == (TEXT, 2)
+
+
+async def test_a_step_and_a_rerun_fix_a_plain_handler(cluster):
+    provider, is_fixed = Provider(), False
+    ways = provider.ways()
+
+    def ask():
+        return ways.openai_blocking("Hi")
+
+    def work(ctx: TaskContext):
+        try:
+            text = ctx.step(ask) if is_fixed else ask()
+        except Exception:
+            text = "fallback"
+        ctx.sleep(60_000)
+        return text
+
+    handle = await start(cluster, work)
+    assert "outside a step" in await reason_of(cluster, handle)
+    is_fixed = True
+    await cluster.client.tasks.resolve(handle.task_id, rerun=True)
+    assert (await handle.result(), len(provider.requests)) == (TEXT, 2)
+
+
+@pytest.mark.parametrize("sleeps", ["never", "before", "after, under the default rules"])
+async def test_other_handlers_retry_as_usual(cluster, sleeps):
+    provider = Provider(400, "ok")
+
+    async def work(ctx: Context):
+        if sleeps == "before":
+            await ctx.sleep(60_000)
+        text = await unmetered(provider)
+        if "after" in sleeps:
+            await ctx.sleep(60_000)
+        return text
+
+    assert await (await start(cluster, work, strict="default" not in sleeps)).result() == TEXT
