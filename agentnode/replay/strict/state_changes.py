@@ -112,7 +112,7 @@ class Snapshot:
 
     def _encode(self, value: Any, path: str, new: dict[int, int]) -> Any:
         """`new` numbers the new holders, so that two references to one stay the same object."""
-        kind = type(value)
+        kind: Any = type(value)
         if kind is tuple:
             return ["tuple", *(self._encode(one, path, new) for one in value)]
         if id(value) in self.paths:

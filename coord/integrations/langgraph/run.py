@@ -115,8 +115,8 @@ async def run_graph(
     given = dict((config or {}).get("configurable") or {})
     if given.get("checkpoint_id"):
         raise PermanentError(
-            "run_graph continues the latest checkpoint: to branch off another, call"
-            " graph.update_state first, and leave checkpoint_id out of the config"
+            "run_graph continues the latest checkpoint: to branch off another, await"
+            " graph.aupdate_state in a step, and leave checkpoint_id out of the config"
         )
     named = given.get("thread_id") if thread_id is None else thread_id
     usage, saver = UsageRecorder(ctx, check_budgets(budget)), graph.checkpointer
@@ -226,7 +226,16 @@ class _Run:
         if self.owns_thread:
             await self.graph.checkpointer._set_owned(self.thread, owned=True)
         resume_by_node(self.ctx, partial(current_node, self.ctx))
-        return await replace(self, graph=guard_files(self.ctx, self.graph, self.id))._turn(answers)
+        guarded = replace(self, graph=guard_files(self.ctx, self.graph, self.id))
+        try:
+            return await guarded._turn(answers)
+        except AttributeError as error:
+            if error.name != "_put_checkpoint_fut":
+                raise
+            raise PermanentError(
+                "LangGraph cannot run a subgraph with checkpointer=False under run_graph, which"
+                " saves a checkpoint after every step: compile the subgraph without that argument"
+            ) from error
 
     async def _turn(self, answers: dict[str, Any]) -> dict[str, Any]:
         with rate_limits(), unchanged(self.ctx, self.context), explaining_waits("call interrupt()"):

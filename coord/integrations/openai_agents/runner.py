@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import dataclasses
 import inspect
@@ -24,7 +25,7 @@ from agents import (
 )
 
 from agentnode import AsyncTaskContext, PermanentError
-from agentnode.handler.adapters import park, parks_on_change
+from agentnode.handler.adapters import is_recording, is_strict, park, parks_on_change, settled
 from coord.client import CoordError
 from coord.integrations.agent_steps import AgentSteps, async_context, identifying_settings
 from coord.integrations.openai_agents import approvals
@@ -104,6 +105,10 @@ async def run_agent(
                     )
                     result = await _run(durable, state, options, on_event)
                 return result
+    except asyncio.CancelledError:
+        if is_strict(ctx) and is_recording(ctx):
+            await settled(ctx)  # the SDK cancels its tools without waiting for their records
+        raise
     except AgentsException as error:
         if isinstance(cause := unwrapped(error), (CoordError, *FOR_THE_WORKER)):
             raise cause from cause.__cause__

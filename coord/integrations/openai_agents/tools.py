@@ -99,7 +99,7 @@ async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, 
     if getattr(nested, "interruptions", None):
         raise PermanentError(
             f"the agent behind tool {tool.name!r} needs an approval, but a tool call is one step"
-            " and cannot wait: set needs_approval on that tool itself, or use a handoff"
+            " and cannot wait: move needs_approval from its own tools to as_tool, or use a handoff"
         )
     record = outputs.record_of(tool, output)
     if getattr(context, _IS_ERROR, False):
