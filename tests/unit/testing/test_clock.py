@@ -16,6 +16,7 @@ OWN_CLOCKS = {
     "agentnode/workspace/background.py",  # compares with the start of processes
     "agentnode/worker/lease_keeper.py",
     "agentnode/base/outage.py",
+    "agentnode/replay/strict/differing.py",  # recognizes the times that a handler has read
     "agentnode/worker/load/monitor.py",
     "agentnode/worker/load/blocking.py",
     "coord/client/files/directory.py",  # waits for git
