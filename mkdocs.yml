@@ -28,7 +28,6 @@ nav:
       - guides/steps.md
       - guides/waits.md
       - guides/children.md
-      - guides/cleanup-and-pause.md
       - guides/costs.md
       - guides/testing.md
       - guides/deploying.md
@@ -39,6 +38,7 @@ nav:
           - guides/run-and-serve.md
           - guides/large-values.md
           - guides/commands.md
+      - guides/cleanup-and-pause.md
           - guides/workspaces.md
           - guides/failed-runs.md
           - guides/streaming.md

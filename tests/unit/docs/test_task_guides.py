@@ -177,3 +177,19 @@ async def test_an_order_is_shipped_or_refunded(cluster, outages):
     await cluster.advance(hours=1)
     expected = (TaskState.DEAD, [], ["o1"]) if outages == 5 else (TaskState.COMPLETED, ["o1"], [])
     assert (await handle.status(), guide.shipped, guide.refunded) == expected
+
+
+async def test_cleanup_and_pause(open_page, cluster):
+    _, project = await open_page("guides/cleanup-and-pause.md")
+    tasks = project.load("tasks.py")
+    cluster.work(tasks.agent)
+    run = (await tasks.experiment.submit("m1")).task_id
+    await tasks.interrupt(run)
+    await cluster.advance(1)
+    assert "paused" in await project.run(f"coord task pause {run}")
+    assert json.loads(await project.run(f"coord task get {run} -o json"))["paused_by"] == run
+    await project.run(f"coord task resume {run}")
+    assert (await cluster.client.tasks.get(run)).paused_by == ""
+    await project.run(f"coord task cancel {run}")
+    await cluster.advance(1)
+    assert "completed (cleanup)" in await project.run(f"coord task get {run}")

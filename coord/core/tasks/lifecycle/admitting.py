@@ -170,13 +170,13 @@ def _check(
 ) -> Rejected | Digests:
     """Return why a batch is refused, or the digests of its new tasks that have a key. Digests cover
     what was `given`, so that a repeated submit matches whatever it would inherit."""
-    run = 0 if origin is None else origin.cleans_up
+    owner = 0 if origin is None else origin.cleans_up
     for spec in specs:
-        if run and spec.needs is not None and spec.needs.concurrency_key:
+        if owner and spec.needs is not None and spec.needs.concurrency_key:
             return bounds.invalid("concurrency_key", _KEYED_CLEANUP)
         if invalid := check_conflicts(spec):
             return invalid
-    is_exempt = run > 0 and _may_exceed_quota(tables, run)
+    is_exempt = owner > 0 and _may_exceed_quota(tables, owner)
     checked = check_submit(ctx, tables, specs, given, refuse_infeasible, is_exempt)
     if isinstance(checked, Rejected):
         return checked
