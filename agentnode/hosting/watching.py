@@ -26,6 +26,8 @@ _PROGRESSING: Final = frozenset(
         "WORKERS_AT_CAPACITY",
         "BACKOFF",
         "GIVEN_BACK",
+        "CLEANUP",
+        "CLEANUP_PENDING",
     }
 )
 
@@ -79,7 +81,7 @@ class _Survey:
         children = [
             Ref("workflow" if one.is_workflow else "task", one.id)
             for one in why.relatives.children
-            if not one.finished
+            if not one.finished and (why.state.finished or not one.cleanup)
         ]
         if (
             any(one.name in ("journal", "payload") for one in why.blocked_by)

@@ -495,8 +495,11 @@ class Waits:
             names.sort(key=_rank if len(names) > _MAX_NAMES else _is_no_mailbox)
             left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
             if briefly:
-                left_ms, keeps = 1, True
-            if is_shared:
+                # Without a key, a replay would look for a wait of the handler at this point.
+                key, left_ms = f"{BACKOFF_KEY}pause;{self._held.claim.fencing_token}", 1
+                request = Suspension(key, (), left_ms, keep_concurrency=True)
+                is_suspended = await self._journal.in_order(partial(self._request, request)) is None
+            elif is_shared:
                 length = self._journal.length_read
                 request = Suspension("", self._marked(names[:_MAX_NAMES]), left_ms, keeps, length)
                 is_suspended = await self._request(request) is None

@@ -72,10 +72,13 @@ async def find_held_descendant(client: Client, run: AnyRun) -> HeldUp | None:
         *_, kind, run_id, above = heapq.heappop(candidates)
         if (child := await read_run(client, kind, run_id)) is None or child.finished:
             continue
-        if isinstance(child, Task) and child.state is TaskState.READY:
+        if isinstance(child, Task) and (
+            child.state is TaskState.READY or child.paused_by == run_id
+        ):
             with suppress(NotFoundError):
                 why = await client.tasks.explain(run_id)
-                if child.parked or any(one.kind in ("budget", "pause") for one in why.blocked_by):
+                is_blocked = any(one.kind in ("budget", "pause") for one in why.blocked_by)
+                if child.parked or child.paused_by or is_blocked:
                     return HeldUp((*above, child), why)
         else:
             add((*above, child))

@@ -152,6 +152,8 @@ async def _with_values(client: Client, info: pb.TaskInfo) -> Recording:
     if is_pointer(result):
         result = await resolved(client._core, result, own, None)
     state = TaskState(info.state).name.lower()
+    if state == "suspended" and not (info.waits_for or info.ready_in_ms):
+        state = "ready"  # the cluster holds it, and its handler is in no wait
     return Recording(claim, state, result, info.last_error, "baggage" in info.withheld)
 
 

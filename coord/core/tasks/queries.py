@@ -159,7 +159,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         payload_dropped=is_dropped,
         overloads=task.overloads,
         waits_for=shown_signals(task.wait.names)
-        if task.wait and task.state is TaskState.SUSPENDED
+        if task.wait and task.state is TaskState.SUSPENDED and not (pause and task.parked)
         else (),
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
         trace_id=trace_id_of(trace_of(state.task_tables, task)),

@@ -12,6 +12,7 @@ from coord.node.runtime.driver import Driver
 from coord.testing import crash_everywhere
 from tests.support.deployments import checked_cluster
 
+pytestmark = pytest.mark.slow
 both_rules = pytest.mark.parametrize("strict", [False, True])
 
 
@@ -185,7 +186,6 @@ async def test_a_fork_cannot_share_a_cleanup(strict):
             await cluster.client.tasks.fork(handle.task_id, after=len(entries))
 
 
-@pytest.mark.slow
 @both_rules
 async def test_a_crash_registers_no_second_cleanup(strict):
     async def scenario(cluster):

@@ -7,8 +7,11 @@ import pytest
 
 from agentnode import Agent, Context, Retry, TaskContext
 from coord.client import CoordError, TaskState
+from coord.testing import replay
 from tests.support.deployments import checked_cluster
+from tests.support.pages import Shell
 
+pytestmark = pytest.mark.slow
 both_rules = pytest.mark.parametrize("strict", [False, True])
 
 
@@ -168,3 +171,28 @@ async def test_a_plain_handler_is_paused_between_two_tries(strict):
         assert await handle.resume() is TaskState.READY
         await handle.result()
         assert log == ["try"] * 2
+
+
+@both_rules
+async def test_a_paused_run_and_its_pending_cleanup_replay_locally(strict, tmp_path):
+    agent, run, _ = application(strict)
+
+    @agent.task()
+    async def guarded(ctx: Context) -> None:
+        await ctx.on_exit(run, "steps")
+        await ctx.step(asyncio.sleep, 2)
+        await ctx.step(asyncio.sleep, 3)
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle = await guarded.submit()
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(5)
+        for task in await cluster.client.tasks.list("q"):
+            assert task.state is TaskState.SUSPENDED
+            file = tmp_path / task.task_id
+            await Shell(cluster.client.endpoints).run(
+                f"coord task export {task.task_id} --out {file}"
+            )
+            await replay(agent, file)
