@@ -22,7 +22,6 @@ from agentnode.handler.requests import record_model_call as record_model_call  #
 from agentnode.handler.workspaces import FileSnapshot, adopt_files
 from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
-from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.scope import current_step as current_step  # noqa: PLC0414
 from agentnode.replay.journal.call import Kind
@@ -34,7 +33,7 @@ from agentnode.replay.journal.lease_paths import portable as portable  # noqa: P
 from agentnode.replay.strict.data import Reader, UnusableError
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
-from agentnode.replay.strict.run import StrictRun
+from agentnode.replay.strict.rules.matching import StrictRules
 from agentnode.replay.strict.state_changes import Snapshot as Snapshot  # noqa: PLC0414
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
@@ -82,22 +81,22 @@ def doubt(ctx: BaseContext, subject: str, text: str) -> None:
 
 def is_strict(ctx: BaseContext) -> bool:
     """Return whether this run follows the strict rules."""
-    return ctx._run.is_strict
+    return ctx._run.rules.is_strict
 
 
 def data_digest(ctx: BaseContext, value: object) -> str:
     """Return a digest of what a strict run counts as the data of a value."""
-    assert isinstance(ctx._run, StrictRun)
+    assert isinstance(ctx._run.rules, StrictRules)
     try:
-        return Reader(ctx._run._identities.application).read({"value": value}).digest
+        return Reader(ctx._run.rules.application).read({"value": value}).digest
     except UnusableError as error:
         return str(error)
 
 
 def snapshot_of(ctx: BaseContext, value: object) -> Snapshot:
     """Return a snapshot of the same data."""
-    assert isinstance(ctx._run, StrictRun)
-    return Snapshot(value, ctx._run._identities.application, is_trusted=not is_from_file(ctx))
+    assert isinstance(ctx._run.rules, StrictRules)
+    return Snapshot(value, ctx._run.rules.application, is_trusted=not is_from_file(ctx))
 
 
 def asides_about(ctx: BaseContext, subject: str) -> list[Any]:
@@ -141,15 +140,15 @@ def has_level(ctx: BaseContext, level: int) -> bool:
 def note_framework(ctx: BaseContext, *packages: str) -> None:
     """Declare that these packages await events only from their own tasks. A strict run that they
     cannot continue then parks immediately, rather than after several replays have waited."""
-    if isinstance(ctx._run, StrictRun):
-        ctx._run.branches.frameworks.update(packages)
+    if isinstance(ctx._run.rules, StrictRules):
+        ctx._run.rules.branches.frameworks.update(packages)
 
 
 def resume_by_node(ctx: BaseContext, current_node: CurrentNode) -> None:
     """Declare that the running step resumes at a framework's checkpoint. A strict run then
     identifies the calls inside it by their node. For the default rules, see `distinct_steps`."""
-    if isinstance(ctx._run, StrictRun):
-        ctx._run.unbind_step(current_node)
+    if isinstance(ctx._run.rules, StrictRules):
+        ctx._run.rules.unbind_step(current_node)
 
 
 @contextmanager
@@ -159,7 +158,7 @@ def distinct_steps(ctx: BaseContext) -> Iterator[None]:
     slots = ctx._run.history.slots
     before = len(slots)
     yield
-    if ctx._run.is_strict:
+    if ctx._run.rules.is_strict:
         return
     for address in list(islice(reversed(slots), len(slots) - before)):
         if not address.named and address.counts[-1] > 1:
@@ -208,7 +207,7 @@ def source_of(ctx: BaseContext) -> str:
 
 def parks_on_change(ctx: BaseContext) -> bool:
     """Return whether this is a replay that changed code would park."""
-    return ctx._run.parks_on_change
+    return ctx._run.rules.parking.parks_on_change
 
 
 async def park(ctx: BaseContext, reason: str) -> NoReturn:
@@ -223,19 +222,16 @@ def preconditions(ctx: BaseContext) -> Iterator[None]:
     try:
         yield
     except PermanentError:
-        if isinstance(run := ctx._run, StrictRun) and (judge := run.gate.judge_of("")):
+        if isinstance(rules := ctx._run.rules, StrictRules) and (judge := rules.gate.judge_of("")):
             for record in list(judge.unreached()):
-                run.gate.read(judge, record)
+                rules.gate.read(judge, record)
         raise
 
 
 def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:
     """Let a replay leave out the recorded waits with these keys or signals, because the adapter
     holds each tool call to its decision itself. A strict run leaves out nothing."""
-    guard = ctx._run.guard if isinstance(ctx._run, DefaultRun) else None
-    for fact in () if guard is None else guard.past.facts.values():
-        address = fact.slot.address
-        fact.is_excused |= address.kind is Kind.WAIT and is_own(address.identity)
+    ctx._run.rules.excuse_waits(is_own)
 
 
 def ask_person(ctx: BaseContext, signal: str) -> None:
@@ -245,7 +241,7 @@ def ask_person(ctx: BaseContext, signal: str) -> None:
 
 def was_parked(ctx: BaseContext, reason: str) -> bool:
     """Return whether the run was last parked for this reason."""
-    return ctx._run.was_parked(reason)
+    return ctx._run.rules.parking.was_parked(reason)
 
 
 def is_kept(ctx: BaseContext, reason: str) -> bool:
@@ -273,8 +269,8 @@ def note_read(ctx: BaseContext, key: str) -> None:
     """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
     if isinstance(ctx._run, DryRun):
         ctx._run.read_keys.add(key)
-    if isinstance(ctx._run, StrictRun):
-        ctx._run.read_directly(key)
+    if isinstance(ctx._run.rules, StrictRules):
+        ctx._run.rules.read_directly(key)
     if (observe := ctx._run.services.observe) is not None:
         observe(Observation(f"{Kind.STEP} {key!r}", b"", "", cleanup=False, is_read=True))
 

@@ -29,10 +29,10 @@ from agentnode.replay.calls.commands import command_of, perform, perform_blockin
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.events import WaitOptions, duration_of
 from agentnode.replay.calls.threads import OnLoop
-from agentnode.replay.default.changes.rounds import STALE_APPROVAL, is_of_another_round
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.unreadable import read_or_park
 from agentnode.replay.journal.call import Call, wait_of
+from agentnode.replay.journal.slots import is_of_another_round
 from agentnode.replay.journal.store import insist
 from coord.client import InvalidArgumentError
 from coord.client.journal_types import JournalCall
@@ -40,6 +40,11 @@ from coord.client.tasks.approvals import ApprovalCalls
 
 _APPROVALS_LEVEL: Final = 9
 _REASON_CHARS: Final = 2_000  # that a chat shows
+_STALE: Final = (
+    "was already requested with equal content under another checkpoint, so its decision may belong"
+    " to an earlier round. In a loop, include the round in the name or content and skip finished"
+    " rounds, or use ctx.restart. Request a one-time approval before reading the checkpoint"
+)
 
 
 class Approval:
@@ -102,7 +107,7 @@ class Approval:
         return await read_or_park(self._run, self._on_loop, read)
 
     def _call(self, name: str, content: Content, roles: list[str]) -> Call:
-        run, terms = self._run, [sorted(roles)] if roles and self._run.is_strict else []
+        run, terms = self._run, [sorted(roles)] if roles and self._run.rules.is_strict else []
         if not isinstance(content.value, bytes):
             with contextlib.suppress(PermanentError):  # only the serializer knows how to write it
                 return command_of(
@@ -128,14 +133,14 @@ class Approval:
                 raise PermanentError(f"approval {name!r} cannot be requested: {error}") from None
 
         run, call = self._run, self._call(name, content, roles)
-        has_resumed, checkpoint = run.has_resumed, run.checkpoint_mark
+        has_resumed, checkpoint = run.has_resumed, run.rules.checks.checkpoint_mark
         if self._on_loop is None:
             entry = await perform(run, call, self._origin, send)
         else:
             entry = perform_blocking(run, call, self._origin, send, self._on_loop)
         is_replayed = not self._key
         if has_resumed and is_replayed and is_of_another_round(entry.stored_key, checkpoint):
-            run.break_with(ReplayError(f"approval {name!r} {STALE_APPROVAL}"))
+            run.break_with(ReplayError(f"approval {name!r} {_STALE}"))
         return entry
 
     async def _wait(self, request: JournalEntry) -> JournalEntry:

@@ -18,15 +18,13 @@ from agentnode.handler.child_handles import blocking
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.interpreter.functions import code_object
 from agentnode.replay.calls.asides import key_read_items
+from agentnode.replay.calls.likeness import Likeness, all_match, likenesses
 from agentnode.replay.calls.retry_policy import current_policy
-from agentnode.replay.default.arguments import captured_mark, plain_text
-from agentnode.replay.default.likeness import Likeness, all_match, likenesses
-from agentnode.replay.default.mutations import SEPARATOR, Containers
-from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.execution.commits import Commits
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.argument_hashes import has_fields
+from agentnode.replay.journal.arguments import captured_mark, plain_text
 from agentnode.replay.journal.call import Call as Call  # noqa: PLC0414
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.functions import (
@@ -38,6 +36,7 @@ from agentnode.replay.journal.functions import (
 )
 from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.mutations import SEPARATOR, Containers
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.reads import SKIPPED_EFFECT
 from agentnode.replay.journal.slots import WAITS_LEVEL
@@ -110,11 +109,11 @@ def _identified(
     key: str | None,
     inside: str,
 ) -> Call:
-    if run.is_strict:
-        return run.step_of(function, args, kwargs, key, inside)
+    if run.rules.is_strict:
+        return run.rules.step_of(function, args, kwargs, key, inside)
     # Only their order would tell closures apart, and in another order they would swap keys.
     captured = captured_mark(_captured(run, function))
-    found = run.step_of(function, args, kwargs, key, inside + captured)
+    found = run.rules.step_of(function, args, kwargs, key, inside + captured)
     if not found.named:
         return found
     target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
@@ -123,12 +122,12 @@ def _identified(
 
 def _shared(run: Run) -> Container[int]:
     """Return the IDs of the objects that outlive the run, if its rules leave those out."""
-    return run.marker.shared if isinstance(run, DefaultRun) else ()
+    return run.rules.checks.shared or ()
 
 
 def _captured(run: Run, function: object) -> dict[str, Any]:
     """Return the variables of a closure, or the object of a method if that is plain data."""
-    if isinstance(run, DefaultRun) and run.marker.program is None:
+    if run.rules.checks.shared is None:
         return {}  # the handler's values cannot be told from those that outlive it
     owner = getattr(inner_function(function), "__self__", None)
     if has_fields(owner) and id(owner) not in _shared(run):
@@ -142,10 +141,10 @@ def _check_distinct(
     """End the attempt if an earlier call has the same key, or the same line and identity, but is
     another call. Only their order would tell them apart, and the next run may have another."""
     text, objects = call.target + store[1], [Likeness(store[0]), *_objects_of(run, call)]
-    at = call.identity, "" if call.named or run.is_strict else site
+    at = call.identity, "" if call.named or run.rules.is_strict else site
     first_text, first = commits.objects.setdefault(at, (text, objects))
     if text != first_text or not all_match(first, objects):
-        same = "name" if run.is_strict else "line"
+        same = "name" if run.rules.is_strict else "line"
         how = "key, but other arguments or" if call.named else f"{same} and plain data, but"
         run.break_with(
             ReplayError(
@@ -180,7 +179,7 @@ class Execution:
         assert step is not None
         self._ctx, self._run, self._is_cancelled = ctx, run, is_cancelled
         self.call, self.claim, self._step = call, run.held.claim, step
-        self.is_blocking, self.is_strict = isinstance(ctx, TaskContext), run.is_strict
+        self.is_blocking, self.is_strict = isinstance(ctx, TaskContext), run.rules.is_strict
         if self.claim.hedged:
             raise PermanentError(
                 "a hedged task cannot make a transaction, because its second copy would repeat it:"
@@ -269,14 +268,14 @@ class Execution:
     def encode(self, value: object) -> bytes:
         """Return an outcome as it is stored. Raises PermanentError if a replay could not read it
         back."""
-        data, seen = self._run.round_trip(self.call, value)
+        data, seen = self._run.rules.checks.round_trip(self.call, value)
         if seen is MISMATCH:
-            if self._run.is_strict:
+            if self._run.rules.checks.are_fatal:
                 text = (
                     f"the transaction was rolled back, because the outcome of {self.call} does not"
                     f" match its return annotation: {json.loads(data)['$mismatch'][0]}"
                 )
-                self._run.unusable(self.call, PermanentError(text))
+                self._run.rules.checks.unusable(self.call, PermanentError(text))
             data = self.call.encode(value)  # usually, this raises a more precise error
             self.call.decode(data)
         return data
@@ -284,7 +283,7 @@ class Execution:
     def check_unchanged(self) -> None:
         """Raise PermanentError if the function has changed what it was given. A crash after the
         commit would lose that change. With several branches, another one may have made it."""
-        if self._run.is_strict and self._step.given is not None:
+        if self._run.rules.checks.are_fatal and self._step.given is not None:
             self._step.given.changes(self._step.slot)
         if self._is_alone and (changed := self._containers.changed):
             raise PermanentError(

@@ -5,11 +5,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import (
-    Callable,
-    Iterable,
-    Mapping,
-)
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from datetime import datetime
 from functools import cached_property
@@ -22,15 +18,14 @@ from agentnode.base.logs import load_structlog
 from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
-from agentnode.base.spending import knows_its_step
+from agentnode.base.spending import UNCOUNTED_CHARGE, knows_its_step
 from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.replay.calls.asides import note_key_read
 from agentnode.replay.calls.locks import Locks
 from agentnode.replay.calls.retry_policy import Retry, policy_of, retrying
-from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
-from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.choosing import rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from coord.client import Fence
@@ -54,7 +49,7 @@ class BaseContext:
         self._process = os.getpid()
         self._attempt, self._fencing_token = claim.attempt, claim.fencing_token
         self._handover = claim.handover
-        self._run = run or DefaultRun(held, services)
+        self._run = run or Run(held, services, rule_set(strict=False))
         if claim.handover is not None and claim.handover.locks:
             Locks.of(self._run)  # the code may no longer have their blocks
         knows_its_step.set(True)
@@ -91,7 +86,7 @@ class BaseContext:
     def attempt(self) -> int:
         """1 for the first attempt. A strict run can read it only inside a step."""
         run = self._run
-        if run.is_strict and not run.is_in_step() and run.is_in_handler:
+        if run.rules.checks.are_fatal and not run.is_in_step() and run.is_in_handler:
             run.break_with(
                 ReplayError(
                     "the handler reads ctx.attempt outside a step, so a retry could take another"
@@ -108,7 +103,7 @@ class BaseContext:
     @property
     def fencing_token(self) -> int:
         """Increases with every claim. Pass it to outside systems that reject an older holder."""
-        self._run.uses_claim("ctx.fencing_token")
+        self._run.rules.checks.uses_claim("ctx.fencing_token")
         return self._fencing_token
 
     @fencing_token.setter
@@ -118,7 +113,7 @@ class BaseContext:
     @property
     def handover(self) -> Handover | None:
         """Who had the task before, why that ended, and what it left; None in the first attempt."""
-        self._run.uses_claim("ctx.handover")
+        self._run.rules.checks.uses_claim("ctx.handover")
         return self._read("handover", self._handover)
 
     @handover.setter
@@ -185,7 +180,7 @@ class BaseContext:
     @property
     def checkpoint(self) -> bytes:
         """The checkpoint from the last attempt that saved one, or b"" if there is none."""
-        return self._run.read_checkpoint()
+        return self._run.rules.checks.read_checkpoint()
 
     def checkpoint_json(self, default: Any = None) -> Any:
         """Return the checkpoint decoded from JSON, or `default` if there is none."""
@@ -210,7 +205,7 @@ class BaseContext:
             raise ValueError(
                 f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
             )
-        self._run.save_checkpoint(data)
+        self._run.rules.checks.save_checkpoint(data)
         self._tell()
 
     def report_progress(self, fraction: float) -> None:

@@ -27,11 +27,11 @@ from agentnode.replay.calls.commands import command_of
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.events import WaitOptions
 from agentnode.replay.calls.threads import BlockingCall, OnLoop
-from agentnode.replay.default.arguments import target_mark
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.execution.unreadable import may_drop, read_or_park
+from agentnode.replay.journal.arguments import target_mark
 from agentnode.replay.journal.call import Call, Kind, step_of, wait_of
 from agentnode.replay.journal.marks import digest
 from agentnode.replay.journal.store import insist
@@ -154,7 +154,7 @@ class BoardCalls:
         def send(call: JournalCall) -> Awaitable[JournalEntry | None]:
             return requests.record(write, call)
 
-        function = change if self._run.is_strict else _identity_of(change)
+        function = change if self._run.rules.is_strict else _identity_of(change)
         call = self._call("update", key, [function], origin)._replace(function=change)
         prepare = self._keeping_fields(origin, key, lost, self._then(read, compute))
         result = partial(update.result, (await self._command(call, origin, send, prepare)).outcome)

@@ -195,11 +195,11 @@ class ChildCall(Generic[R]):
 
         draw.__name__ = f"child {self._prefix}{name}"
         try:
-            return self._run.step_of(draw, [self.kind.arguments], {}, None, "")._replace(
+            return self._run.rules.step_of(draw, [self.kind.arguments], {}, None, "")._replace(
                 internal=True
             )
         except PermanentError:  # only their annotations say how to serialize them
-            return self._run.step_of(draw, [self.kind.payload], {}, None, "")._replace(
+            return self._run.rules.step_of(draw, [self.kind.payload], {}, None, "")._replace(
                 internal=True
             )
 

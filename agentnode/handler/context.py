@@ -496,7 +496,7 @@ class AsyncTaskContext(BaseContext):
                 Execution(self._run, *args, **kwargs).as_call(blocks=False),
                 (),
             )
-        call = self._run.step_of(function, args, kwargs, key, origin.inside)
+        call = self._run.rules.step_of(function, args, kwargs, key, origin.inside)
         return await self._new_call(self._run, call, origin).step(policy)
 
     async def _once(
@@ -593,7 +593,7 @@ class TaskContext(BaseContext):
                 (),
             )
         origin = self._run.origin(function)
-        call = self._run.step_of(function, args, kwargs, key, origin.inside)
+        call = self._run.rules.step_of(function, args, kwargs, key, origin.inside)
         policy = current_policy(self._run)
         value: _T = self._new_call(self._run, call, origin, self._on_loop).step(policy)
         return value

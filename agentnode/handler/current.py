@@ -31,7 +31,9 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     """Call this in the asyncio task or the thread of the handler."""
     current_handler.set(context)
     on_grant.set(context._run.note_grant)
-    on_doubt.set(partial(_stop_for_doubt, context._run) if context._run.is_strict else None)
+    on_doubt.set(
+        partial(_stop_for_doubt, context._run) if context._run.rules.checks.are_fatal else None
+    )
     if not has_run_handlers.is_set():
         has_run_handlers.set()
 
@@ -47,7 +49,7 @@ def checking_requests(send: Any) -> Any:
 
     def wrapper(client: Any, request: Any) -> Any:
         if (context := current_handler.get()) is not None:
-            context._run.before_request(request)
+            context._run.rules.before_request(request)
         return send(client, request)
 
     return wrapper

@@ -22,9 +22,6 @@ from typing import Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import ReplayError, TaskCancelledError
-from agentnode.replay.default import flow
-from agentnode.replay.default.hints import differ_in_unchanged_code
-from agentnode.replay.default.run import DefaultRun
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.call import Kind
@@ -149,18 +146,9 @@ class _ReplayedDeliveries(Deliveries):
         return bool(place) and place[0] != resumed_at
 
     def _is_finished(self, entry: JournalEntry) -> bool:
-        """Return whether the handler skips a recorded fetch. It still makes one that the same line
-        has made once, outside the loop that saves checkpoints."""
-        run = self._run
-        if not (isinstance(run, DefaultRun) and run.has_resumed and self._is_earlier(entry)):
-            return False
-        site, stack = _decode(entry.outcome)[2][1], flow.stack_of(run.branches, self._thread)
-        is_elsewhere = differ_in_unchanged_code(site, flow.site_of(stack))
-        return is_elsewhere or flow.is_in_saving_loop(run.marker.program, stack)
-
-    @property
-    def _thread(self) -> int:
-        return self._run.branches.thread  # a plain handler blocks while its fetch runs
+        """Return whether the handler skips a recorded fetch."""
+        is_earlier = self._run.has_resumed and self._is_earlier(entry)
+        return is_earlier and self._run.rules.checks.skips_fetch(_decode(entry.outcome)[2][1])
 
     def _count(self, outcome: bytes) -> None:
         self._entries, self._bytes = self._entries + 1, self._bytes + len(outcome)
@@ -191,8 +179,8 @@ class _ReplayedDeliveries(Deliveries):
         kept = [
             batch for batch in progress.unrecorded if any(one.offset in held for one in batch[0])
         ]
-        site = flow.site_of(flow.stack_of(self._run.branches, self._thread))
-        place = json.dumps([self._run.checkpoint_mark, site]).encode()
+        site = self._run.rules.checks.fetch_site()
+        place = json.dumps([self._run.rules.checks.checkpoint_mark, site]).encode()
         progress.unrecorded, progress.unsettled = [*kept, (list(found), place)], held | offsets
         self._run.before_call = self._record
 

@@ -42,9 +42,9 @@ from agentnode.replay.calls.commands import command_of, perform, perform_blockin
 from agentnode.replay.calls.events import WaitOptions
 from agentnode.replay.calls.generated import read_stably
 from agentnode.replay.calls.threads import OnLoop
-from agentnode.replay.default.arguments import target_mark
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.run import Run, Send
+from agentnode.replay.journal.arguments import target_mark
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.slots import Note, Slot
 from coord.client import Published, TaskFailedError

@@ -58,7 +58,7 @@ class _Attempt:
 
     def note_unkeyed_submit(self) -> None:
         """The default rules warn only once the handler is interrupted."""
-        if self.run.is_strict:
+        if self.run.rules.checks.are_fatal:
             self.run.doubt("submit", _UNKEYED)
         self.has_unkeyed_submit = True
         if self.held.claim.lost_leases:  # a worker that crashed could not warn

@@ -21,8 +21,9 @@ from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.ownership.owners import Owners, StoredName
-from agentnode.replay.default.program import source_mark
+from agentnode.replay.choosing import rule_set
 from agentnode.replay.journal.inputs.capture import Redact
+from agentnode.replay.journal.source import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 from coord.client.serializer.dropping import dropped_fields, without_dropped
@@ -292,6 +293,7 @@ class Registry:
             handler = replace(handler, record_inputs=self._record_inputs)
         if self._strict:
             handler = replace(handler, strict=True)
+        rule_set(self._strict)  # imports the rules now, so that no event loop waits for that
         if self._parks:
             handler = replace(handler, source=source_mark(handler.function, self.version))
         if handler.name in self._handlers:

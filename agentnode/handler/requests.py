@@ -12,11 +12,11 @@ from typing import Any, Final
 
 from agentnode.base.limits import enclosing_blocks
 from agentnode.base.model_calls import REJECTED, STARTED, UNKNOWN, WITHDRAWN
+from agentnode.base.spending import UNCOUNTED_CHARGE
 from agentnode.base.tracing import note_model_call
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.charging import warn_uncounted
-from agentnode.replay.default.changes.rounds import UNCOUNTED_CHARGE
 from agentnode.replay.execution.scope import current_step
 from coord.client.journal_types import split_key
 from coord.common import clock

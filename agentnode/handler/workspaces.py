@@ -265,7 +265,7 @@ async def _step(
 
     function.__name__ = name  # no function of the user has such a name
     origin = run.origin()
-    call = run.step_of(function, data, {}, None, origin.inside)._replace(internal=True)
+    call = run.rules.step_of(function, data, {}, None, origin.inside)._replace(internal=True)
     if on_loop is None:
         return await DurableCall(run, call, origin).step()
     return BlockingCall(run, call, origin, on_loop).step()

@@ -15,11 +15,10 @@ from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, Journ
 from agentnode.base.services import ContextServices
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler
-from agentnode.handler.rules import shows_strict_rules
-from agentnode.replay.default.dry_run import DefaultDryRun
+from agentnode.replay.choosing import dry_run_class, rule_set, shows_strict_rules
+from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.inputs.capture import input_of
-from agentnode.replay.strict.dry_run import StrictDryRun
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services
 from coord.client import Client, Credentials
@@ -38,7 +37,7 @@ class Attempt:
     """How far an attempt got. It has no `outcome` if only its input was read. An `obstacle` says
     why it may have gone differently on a worker."""
 
-    run: DefaultDryRun | StrictDryRun
+    run: DryRun
     outcome: Outcome | None = None
     obstacle: str = ""
 
@@ -109,16 +108,11 @@ def _new_run(
     services: ContextServices,
     recording: Recording,
     previews: bool,
-) -> DefaultDryRun | StrictDryRun:
-    is_strict = shows_strict_rules(recording.claim)
-    rules: type[DefaultDryRun | StrictDryRun] = DefaultDryRun
-    options: list[object] = [handler.source]
-    if handler.strict if is_strict is None else is_strict:
-        rules, options = StrictDryRun, [str(handler.source), handler.function]
-    state, is_from_file = recording.state, recording.is_from_file
-    return rules(
-        held, services, *options, previews=previews, state=state, is_from_file=is_from_file
-    )
+) -> DryRun:
+    found = shows_strict_rules(recording.claim)
+    strict = handler.strict if found is None else found
+    rules = rule_set(strict, handler.source, handler.function)
+    return dry_run_class(strict)(held, services, rules, recording, previews)
 
 
 def _blame_baggage(made: Attempt) -> None:
@@ -141,8 +135,7 @@ async def _run(handler: Handler, made: Attempt, previews: bool) -> Outcome | Non
     try:
         await run.load(durable_output=handler.durable_output)
         # Without recorded calls, the handler may do all its work outside steps.
-        has_records = run.history.outcomes or run.history.failures
-        is_new = previews and not (has_records or (run.is_strict and run.parks_on_change))
+        is_new = previews and not run.has_records
         run.permanent = handler.permanent
         outcome = await (check_input if is_new else run_handler)(handler, run)
     except Exception as error:  # those of the handler become outcomes

@@ -17,14 +17,14 @@ from typing import Final
 from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
-from agentnode.handler.rules import shows_strict_rules
 from agentnode.interpreter.functions import place_of
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from agentnode.ownership.declared import Declared
 from agentnode.releases.preview import Fallbacks
+from agentnode.replay.choosing import shows_strict_rules
 from agentnode.replay.journal.lease_paths import portable
-from agentnode.replay.strict.rules.state import STRICT_LEVEL
+from agentnode.replay.strict.rules.matching import STRICT_LEVEL
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
 from coord.client.journal_types import CHANGED_REASON
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES

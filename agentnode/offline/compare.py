@@ -12,16 +12,12 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.handler.registry import Handler, Registry
 from agentnode.offline.attempt import Attempt, attempt, damaged
 from agentnode.offline.diffs import diff_of, value_in
-from agentnode.offline.leftovers import not_replayed
 from agentnode.offline.preview import no_handler
-from agentnode.replay.default.changes.facts import function_of
-from agentnode.replay.default.dry_run import DefaultDryRun
-from agentnode.replay.execution.dry_run import DryRun, Made
+from agentnode.replay.execution.dry_run import Made
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import BACKOFF_KEY
 from agentnode.replay.journal.lease_paths import portable, portable_bytes
-from agentnode.replay.journal.slots import address_in
-from agentnode.replay.strict.dry_run import StrictDryRun
+from agentnode.replay.journal.slots import address_in, function_of
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
@@ -62,7 +58,7 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
     made = await attempt(handler, recording, client, previews=not has_begun)
     if made.obstacle:
         raise RecordingError(made.obstacle)
-    if any(_lacks_detail(one, made.run) for one in made.run.made):
+    if any(map(made.run.lacks_detail, made.run.made)):
         raise RecordingError("an older release did not keep its messages in the run history")
     try:
         return _Comparison(handler, recording, made).result()
@@ -70,16 +66,6 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
         raise
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         raise damaged(error) from error
-
-
-def _lacks_detail(made: Made, run: DryRun) -> bool:
-    if not isinstance(run, DefaultDryRun):
-        return False  # strict runs came after that release
-    if run.guard is not None and made.slot.scope in run.guard.past.key_reads:
-        return False  # it is a commitment, but no command
-    entry, is_command = run.entry_of(made.slot), made.visit is not None and made.visit.commits
-    is_step = made.call.kind is Kind.STEP and not (made.call.internal or made.slot.failure)
-    return is_command and is_step and entry is not None and not entry.detail
 
 
 def _before_its_end(recording: Recording) -> Recording:
@@ -104,7 +90,7 @@ class _Comparison:
         self._replayed = [
             (one, entry) for one in run.made if (entry := run.entry_of(one.slot)) is not None
         ]
-        left = list(not_replayed(run, recording, self._replayed))
+        left = list(run.not_replayed(self._replayed))
         self._missing = [entry for entry, is_certain in left if is_certain]
         self._passed_over = tuple(entry for entry, is_certain in left if not is_certain)
 
@@ -138,26 +124,11 @@ class _Comparison:
     def _parking(self) -> Difference | None:
         if not isinstance(self._outcome, Unhandled):
             return None
-        if isinstance(self._run, StrictDryRun):
-            return self._strict_parking(self._run, self._outcome.reason)
-        guard, reason = self._run.guard, self._outcome.reason
-        change = guard and guard.change
-        if not change or change.first is None:
-            return Difference(reason)
-        if not change.calls:
-            return Difference(reason, change.first.entry.number)
-        visit, fact = change.calls[0]
-        made = next(one for one in self._run.made if one.visit is visit)
-        entry = (fact or change.first).entry
-        return Difference(reason, entry.number, self._diff(made, entry))
-
-    def _strict_parking(self, run: StrictDryRun, reason: str) -> Difference:
-        if run.change is None or (first := run.change.first) is None:
-            return Difference(reason)
-        visit = run.change.difference and run.change.difference.call
-        made = next((one for one in run.made if one.visit is visit), None)
-        entry = next((one for one in self._recording.journal if one.number == first.number), None)
-        return Difference(reason, first.number, self._diff(made, entry) if made and entry else ())
+        number, visit = self._run.parked_at()
+        made = next((one for one in self._run.made if visit and one.visit is visit), None)
+        entry = next((one for one in self._recording.journal if one.number == number), None)
+        diff = self._diff(made, entry) if made and entry else ()
+        return Difference(self._outcome.reason, number, diff)
 
     def _new_call(self) -> Difference | None:
         new = self._run.unrecorded

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.handler.registry import Registry
-from agentnode.handler.rules import shows_strict_rules
 from agentnode.offline.preview import Preview, preview
+from agentnode.replay.choosing import shows_strict_rules
 from coord.client import Client, CoordError, RunChange
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
 from coord.client.runs.recordings import Recording

@@ -8,10 +8,7 @@ from agentnode.base.outcome import Failed, Unhandled
 from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.offline.workspaces import conflict_in
-from agentnode.replay.execution.dry_run import DryRun
-from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.lease_paths import portable
-from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client import Client
 from coord.client.runs.locks import open_blocks
 from coord.client.runs.recordings import Recording
@@ -41,8 +38,8 @@ async def preview(
     made = await attempt(handler, recording, client, previews=True, timeout_s=timeout_s)
     found, run, doubt = _judged(made), made.run, _lost_lock(recording)
     if found.verdict in ("continue", "undecided") and (conflict := await conflict_in(run, client)):
-        run.note_change(str(conflict), conflict.entry)
-        return Preview("parked", str(conflict), run.note_of(), doubt)
+        run.rules.parking.note_change(str(conflict), conflict.entry)
+        return Preview("parked", str(conflict), run.rules.parking.note_of(), doubt)
     if found.verdict == "continue" and doubt:
         return Preview("undecided", doubt)
     return found._replace(doubt=doubt)
@@ -71,28 +68,10 @@ def _judged(made: Attempt) -> Preview:
     if isinstance(outcome, Unhandled) and outcome.delay_ms:  # a worker would replay it again
         return Preview("undecided", outcome.reason)
     if isinstance(outcome, Unhandled):
-        return Preview("parked", outcome.reason, run.note_of())
+        return Preview("parked", outcome.reason, run.rules.parking.note_of())
     if run.may_park or (run.unrecorded and not run.is_suspended):
-        return Preview("undecided", _why_undecided(run))
+        return Preview("undecided", run.why_undecided())
     if isinstance(outcome, Failed):
         return Preview("failed", portable(outcome.error).partition("\n")[0])
     doubt = next(filter(None, (why() for why in run.doubts)), "")
     return Preview("undecided" if doubt else "continue", doubt)
-
-
-def _why_undecided(run: DryRun) -> str:
-    if isinstance(run, StrictDryRun):
-        if (one := next(filter(run.encloses_records, run.unrecorded), None)) is not None:
-            return f"{one} has not finished, and only running it shows whether it repeats its calls"
-        return f"{next(run.unreached(), 'a record')} is unreached while an unrecorded call is open"
-    for one in run.unrecorded:
-        if one.visit is not None and one.visit.rivals:
-            return (
-                f"{one} has other arguments in unchanged code. It will run again, and the run is"
-                " parked if its outcome differs"
-            )
-    first = min(run.unrecorded, key=lambda one: one.call.kind is Kind.WAIT)
-    text = f"{first} is not recorded, and comes before the run's last commitment"
-    if first.visit is not None and first.visit.has_skipped():
-        text += f". The run is parked if step {first.visit.skipped[-1].function!r} does not follow"
-    return text

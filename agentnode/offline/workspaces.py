@@ -53,7 +53,7 @@ async def conflict_in(run: DryRun, client: Client | None) -> ConflictError | Non
     try:
         for name in run.next_step.workspaces:
             recovery = Recovery(run, name)
-            if not run.is_strict and run.next_step.is_alone:
+            if not run.rules.replays_in_order and run.next_step.is_alone:
                 recovery.check_order(is_alone=True)
             if client is not None and recovery.is_rebuilt:
                 await recovery.tree(viewing.UnsavedBlobs(client, run.held.claim.task_id))

@@ -53,7 +53,7 @@ from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import composed, parts_of
-from agentnode.replay.default.run import DefaultRun
+from agentnode.replay.choosing import rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
@@ -115,7 +115,7 @@ class ExecRunner:
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         held.unsignalled = sentinels.watch(apart=True)
-        run = DefaultRun(held, services)
+        run = Run(held, services, rule_set(strict=False))
         return await run.finish(await self._run(run, held, services))
 
     async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:

@@ -52,10 +52,10 @@ from agentnode.handler.registry import (
     Subscriber,
 )
 from agentnode.handler.results import Result
-from agentnode.handler.rules import new_run
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.interpreter.patches import wrap_http_clients
 from agentnode.replay.calls.generated import read_stably, read_stably_blocking
+from agentnode.replay.choosing import follows_strict_rules, rule_set
 from agentnode.replay.execution.branches import HANDLER_THREAD
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.unreadable import may_drop
@@ -153,7 +153,11 @@ class RegistryRunner:
         except Exception as error:
             return from_exception(error, ())
         outcome = await run_handler(handler, run)
-        if isinstance(outcome, Failed) and run.is_strict and not held.spending.has_called_a_model:
+        if (
+            isinstance(outcome, Failed)
+            and run.rules.is_strict
+            and not held.spending.has_called_a_model
+        ):
             return replace(outcome, unused_budgets=_metered_budgets(handler))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
@@ -266,7 +270,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
             run.watch(work, own_task.cancel)
             outcome = _done(handler, context, await work)
     except BaseException as error:
-        run.escaped(error)
+        run.raised.escaped = error
         is_stopped = issubclass(type(error), asyncio.CancelledError) and held.cancelled.is_set()
         outcome = Stopped() if is_stopped else _outcome_of(error, handler, run)
     finally:
@@ -275,7 +279,9 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
 
 
 async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
-    run = await new_run(handler, held, services)
+    strict = await follows_strict_rules(held, services, handler.strict)
+    run = Run(held, services, rule_set(strict, handler.source, handler.function))
+    run.permanent = handler.permanent
     if handler.record_inputs and held.claim.feature_level >= INPUTS_LEVEL:
         warn = partial(services.warnings.warn, held, "inputs")
         run.journal.inputs.enable(handler.record_inputs, warn)
@@ -305,7 +311,7 @@ def _check_state(handler: Handler, run: Run, given: Input) -> None:
     """Raise PayloadMismatchError if the input was meant for another release, or if the handler
     would lose a field of the state of a restart."""
     if run.held.claim.is_bound and run.held.claim.release_problem:
-        run.note_change(_BOUND)
+        run.rules.parking.note_change(_BOUND)
         raise PayloadMismatchError(_BOUND)
     if run.history.restart is None or not isinstance(given, Payload):
         return
@@ -367,7 +373,7 @@ async def _run_in_thread(handler: Handler, run: Run) -> Outcome:
             with as_parent(run):
                 outcome = _done(handler, context, handler.function(*args, **kwargs))
         except BaseException as error:
-            run.escaped(error)
+            run.raised.escaped = error
             outcome = _outcome_of(error, handler, run)
         _end_a_fork(process)
         return outcome if around is None else blocking(around.exit(outcome))

@@ -24,9 +24,9 @@ from agentnode.errors import NotConnectedError
 from agentnode.handler.context import AsyncTaskContext, ContextServices, TaskContext
 from agentnode.handler.workflow_input import Page
 from agentnode.replay.calls.events import Event, SleepOptions, WaitOptions, duration_of, event_of
+from agentnode.replay.choosing import rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import wait_of
-from agentnode.replay.strict.run import StrictRun
 from coord.client import Client
 from coord.client.journal_types import split_key
 from coord.client.tasks.emitted import encode
@@ -55,7 +55,7 @@ def plain_context(task_name: str, handler: object = None) -> TaskContext:
 
 
 def _strict_run(held: HeldTask, services: ContextServices, handler: object) -> Run | None:
-    return None if handler is None else StrictRun(held, services, "", handler)
+    return None if handler is None else Run(held, services, rule_set(True, "", handler))
 
 
 def _no_client() -> Client:

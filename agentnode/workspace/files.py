@@ -222,7 +222,9 @@ class Files:
         return step
 
     async def start(self, step: Step) -> None:
-        if not self._run.is_strict and any(one.recovery.has_cleanup_ahead for one in step.opened):
+        if not self._run.rules.replays_in_order and any(
+            one.recovery.has_cleanup_ahead for one in step.opened
+        ):
             await self._run.drained()  # another branch may be about to replay it
         try:
             while not (step.is_running or step.call.internal):
@@ -249,7 +251,11 @@ class Files:
         for workspace in step.opened:
             if not any(one.is_active for one in self._steps.values() if workspace in one.opened):
                 is_alone = run.is_sequential()
-                if not run.is_strict and step.outer is None and (is_alone or not run.in_threads):
+                if (
+                    not run.rules.replays_in_order
+                    and step.outer is None
+                    and (is_alone or not run.in_threads)
+                ):
                     workspace.recovery.check_order(is_alone=is_alone)
                 self._check_space()
                 workspace.is_suspect |= step.outer is not None and step.outer.footprint.has_written
@@ -262,7 +268,7 @@ class Files:
 
     async def _park(self, conflict: ConflictError, origin: Origin) -> None:
         self._run.check()
-        self._run.note_change(str(conflict), conflict.entry)
+        self._run.rules.parking.note_change(str(conflict), conflict.entry)
         await self._run.park(origin)
 
     # ---- the steps of the SDK
@@ -485,7 +491,9 @@ class Files:
         count = 1 + sum(f": {_FULL_DISK} " in one for one in run.history.asides)
         if count % _FULL_DISKS_TO_PARK == 0:
             problem = _DISK_IS_FULL.format(base=base)
-            run.note_change(f"{count} steps ran out of space, and {problem}. Then use --keep")
+            run.rules.parking.note_change(
+                f"{count} steps ran out of space, and {problem}. Then use --keep"
+            )
         raise OSError(errno.ENOSPC, "")
 
     def fail(self, error: Exception) -> Exception:

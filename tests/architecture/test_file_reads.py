@@ -14,7 +14,7 @@ EXEMPT = {
     "agentnode.base.identity": "a pipe from the parent process",
     "agentnode.hosting.predecessors": "/proc",
     "agentnode.releases": "copies source byte for byte, and reads its own files",
-    "agentnode.replay.default.program": "hashes a module that Python has loaded",
+    "agentnode.replay.journal.source": "hashes a module that Python has loaded",
     "agentnode.worker.load.meter": "/proc and /sys",
     "agentnode.worker.subprocesses": "/proc",
     "agentnode.workspace.open_files": "/proc",

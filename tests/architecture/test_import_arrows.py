@@ -382,6 +382,7 @@ ENTRY_POINTS = {
     *("agentnode", "agentnode.__main__", "agentnode.cli", "agentnode.exports"),
     *("coord.core.digest", "coord.core.domains", "coord.core.fences", "coord.core.invariants"),
     *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
+    "agentnode.replay.choosing",
     *("coord.core.growth", "coord.core.reserves"),
 }
 # Every domain may import these, although they name the types of domains up to the given one.

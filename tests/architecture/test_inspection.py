@@ -13,7 +13,7 @@ from tests.architecture.test_import_arrows import imports, module_name, modules_
 
 OURS = ("agentnode", "coord")
 # The default rules are frozen, together with their inspection.
-EXEMPT = ("agentnode.interpreter", "agentnode.replay.default", "agentnode.offline.leftovers")
+EXEMPT = ("agentnode.interpreter", "agentnode.replay.default")
 INTERNALS = re.compile(
     r"f_(back|builtins|code|globals|lasti|lineno|locals|trace)|tb_frame|(co|cr|gi|ag)_[a-z_]+"
     r"|__(closure|code|globals)__|cell_contents|currentframe|getclosurevars|get\w+locals"

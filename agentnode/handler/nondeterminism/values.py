@@ -9,19 +9,16 @@ import threading
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime
 from random import Random
-from types import MethodType
 from typing import Any, Final, TypeVar
 from uuid import UUID, uuid4
 from weakref import WeakValueDictionary
 
-from agentnode.errors import PermanentError
 from agentnode.interpreter.stack import thread_arguments
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.threads import BlockingCall, OnLoop
-from agentnode.replay.default.hints import Describer
 from agentnode.replay.execution.branches import ENTRY_POINTS, Origin
 from agentnode.replay.execution.run import Run
-from agentnode.replay.journal.call import Call, step_of
+from agentnode.replay.journal.call import Call
 from coord.common import clock
 
 _T = TypeVar("_T")
@@ -66,14 +63,12 @@ class RecordedValues:
 
         function.__name__ = f"ctx.{name}"  # no function of the user has this name
         origin = self._run.origin(function)
-        work = self._perform(self._call_of(function, origin), origin, convert)
+        call = self._run.rules.value_step_of(
+            function, [*thread_arguments(ENTRY_POINTS)], origin.inside
+        )
+        work = self._perform(call, origin, convert)
         work.__name__ = name  # type: ignore[attr-defined]  # for the error if it is never awaited
         return work if self._on_loop else self._run.to_await(work, origin)
-
-    def _call_of(self, function: Callable[..., Any], origin: Origin) -> Call:
-        if not self._run.is_strict:
-            return _call_of(function, origin)
-        return self._run.step_of(function, thread_names(), {}, None, origin.inside)
 
     async def _perform(self, call: Call, origin: Origin, convert: Callable[[str], _T]) -> _T:
         if self._on_loop is None:
@@ -82,19 +77,6 @@ class RecordedValues:
             turn = _turns.setdefault((self._run, call.identity), threading.Lock())
         with turn:
             return convert(BlockingCall(self._run, call, origin, self._on_loop).step())
-
-
-def _call_of(function: Callable[..., Any], origin: Origin) -> Call:
-    """Return the step. Threads make their calls in any order, so the arguments of a thread's
-    functions tell them apart: plain data as part of the identity, and other objects as a hint."""
-    plain, objects = [], []
-    for argument in thread_arguments(ENTRY_POINTS):
-        try:
-            plain.append(step_of(function, [argument]).identity)
-        except PermanentError:
-            objects.append(argument)
-    bound = MethodType(function, Describer().values(objects)) if objects else function
-    return step_of(bound, plain, scope=origin.inside)
 
 
 def thread_names() -> list[str | int]:

@@ -34,13 +34,15 @@ def key_read_items(run: Run, step: Scope) -> list[JournalWrite]:
     slot, items = step.slot, list[JournalWrite]()
     if slot.address.kind is not Kind.STEP or step.has_read_key:
         return items
-    is_described = run.describes_key_read(step)
+    is_described = run.rules.describes_key_read(step)
     step.has_read_key = True
     if is_described and Aside.KEY_READ.key(slot) not in run.history.asides:
         address = slot.address._replace(hints=slot.hints or slot.address.hints)
         item = Aside.KEY_READ.item(slot, address.key().encode())
         # The marks show the rules of a run whose first step has not finished.
-        items.append(item._replace(marks=hints_text(address.hints)) if run.is_strict else item)
+        items.append(
+            item._replace(marks=hints_text(address.hints)) if run.rules.is_strict else item
+        )
     claim = run.held.claim
     if (MAILBOX_LABEL in claim.labels or is_in_chat(claim)) and not run.keys.is_noted:
         # Another instance of the agent would get another key, so the cluster must treat the step as

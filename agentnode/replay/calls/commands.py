@@ -27,7 +27,7 @@ def command_of(
         raise NotImplementedError  # it only lends its name to the journal and to traces
 
     command.__name__ = name
-    return run.step_of(command, arguments, {}, key, origin.inside)._replace(target=target)
+    return run.rules.step_of(command, arguments, {}, key, origin.inside)._replace(target=target)
 
 
 async def perform(run: Run, call: Call, origin: Origin, send: Send) -> JournalEntry:

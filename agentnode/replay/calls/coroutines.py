@@ -31,7 +31,9 @@ from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.commits import Commits, hidden_commit
 from agentnode.replay.execution.order import Turn
-from agentnode.replay.execution.run import Run, RunFiles, RunLocks, Send, StepFiles, Visit
+from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
+from agentnode.replay.execution.rules import Visit
+from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.execution.unreadable import keep_fields, read_recorded
 from agentnode.replay.execution.waits import Pending
@@ -143,10 +145,10 @@ class DurableCall:
         run = self._run
         if run.commits is not None:
             await run.check_timeouts(run.branches.running())
-        if run.held_back is not None:
-            await run.held_back.wait()
+        if run.calls.held_back is not None:
+            await run.calls.held_back.wait()
         run.check()
-        self._call = run.identify(self._call)
+        self._call = run.rules.identify(self._call)
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.of(task) if run.order.is_open else None
@@ -158,21 +160,27 @@ class DurableCall:
         try:
             self._slot = found if isinstance(found, Slot) else await self._choose(found)
             visit = self._visit = run.enter(self._call, self._slot, self._origin, self._commits)
-            if visit is not None and run.must_admit(visit):
+            if visit is not None and run.rules.must_admit(visit):
                 await self._admit(visit)
             if self._slot.cancelled:
-                await run.expect_cancellation(self._call, self._slot, self._origin, self._branch)
+                await run.rules.failures.expect_cancellation(
+                    self._call, self._slot, self._origin, self._branch
+                )
             is_command = self._commits and self._call.kind is Kind.STEP
-            if items := run.items_before(self._call, self._slot, is_command=is_command):
+            if items := run.rules.items_before(self._call, self._slot, is_command=is_command):
                 run.journal.submit(items, lambda _: None)  # the call's write reports a failure
             recorded = self._slot.failure or run.history.outcome(self._slot)
             work = self._new(perform) if recorded is None else self._replay(recorded, read)
-            value = await (work if visit is None or run.is_strict else self._confirmed(visit, work))
-            run.leave(self._call, self._slot, self._commits)
+            value = await (
+                work
+                if visit is None or run.rules.replays_in_order
+                else self._confirmed(visit, work)
+            )
+            run.rules.leave(self._call, self._slot, self._commits)
         except BaseException as error:
             if isinstance(error, asyncio.CancelledError):
-                if visit is not None and run.must_confirm(visit, is_cancelled=True):
-                    await run.confirm(visit, None)
+                if visit is not None and run.rules.must_confirm(visit, is_cancelled=True):
+                    await run.rules.confirm(visit, None)
                 await self._cancelled(error)
             if run.is_recording and not isinstance(error, GeneratorExit):
                 run.observe(self._call, self._origin, error)
@@ -228,10 +236,10 @@ class DurableCall:
 
     async def _admit(self, visit: Visit) -> None:
         try:
-            await self._run.admit(visit)
+            await self._run.rules.admit(visit)
         except asyncio.CancelledError:
             self._slot = visit.slot
-            if self._run.is_strict or not self._defers_cancellation():
+            if self._run.rules.replays_in_order or not self._defers_cancellation():
                 raise
         self._slot = visit.slot
 
@@ -250,11 +258,11 @@ class DurableCall:
         try:
             value = await work
         except Exception:
-            if run.must_confirm(visit):
-                await run.confirm(visit, None, has_failed=True)
+            if run.rules.must_confirm(visit):
+                await run.rules.confirm(visit, None, has_failed=True)
             raise
-        if run.must_confirm(visit):
-            await run.confirm(visit, self._outcome)
+        if run.rules.must_confirm(visit):
+            await run.rules.confirm(visit, self._outcome)
         return value
 
     async def _choose(self, request: object) -> Slot:
@@ -272,7 +280,7 @@ class DurableCall:
     def _resolve(self) -> None:
         if self._request is not None:
             request, self._request = self._request, None
-            self._slot = self._run.choose(request)
+            self._slot = self._run.rules.choose(request)
 
     async def _replay(self, recorded: Recorded, read: Callable[[JournalEntry], Any]) -> Any:
         run, slot = self._run, self._slot
@@ -298,7 +306,7 @@ class DurableCall:
 
     async def _replay_changes(self, recorded: Recorded) -> None:
         """Wait for the turn of an outcome, and change the step's arguments as it did."""
-        changes = self._run.recorded_changes(self._call, self._slot, recorded.entry)
+        changes = self._run.rules.checks.recorded_changes(self._call, self._slot, recorded.entry)
         await self._await_turn(recorded.position)
         if changes is not None and (problem := changes()):
             await self._run.refuse(self._origin, problem)
@@ -394,7 +402,7 @@ class DurableCall:
             raise error
         if self._run.session_grants.held:
             self._mistakes = self._run.session_grants.check_return(self._run, scope)
-        self._run.returned(self._slot)
+        self._run.rules.returned(self._slot)
         return value
 
     async def _try(self) -> Any:
@@ -436,15 +444,15 @@ class DurableCall:
         except asyncio.CancelledError:
             if self._call.perform is None or not (run.is_recording and self._was_cancelled):
                 raise
-        if run.is_strict:  # other branches may have changed its data meanwhile
-            self._given = run.given_to(self._call, self._slot)
+        if run.rules.checks.are_fatal:  # other branches may have changed its data meanwhile
+            self._given = run.rules.checks.given_to(self._call, self._slot)
 
     async def _run_step(self) -> Any:
         run, slot, inputs = self._run, self._slot, self._run.journal.inputs
         if run.files is not None:
             await self._prepare_files(run.files)
         self._input, began_s = inputs.capture(self._call), clock.now_s()
-        self._given = run.given_to(self._call, slot)
+        self._given = run.rules.checks.given_to(self._call, slot)
         value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
             if value is MISMATCH:
@@ -459,7 +467,7 @@ class DurableCall:
         if value is MISMATCH:
             await keep_unread(run, slot, outcome, has_changes=bool(changes or self._files))
             return run.decode(self._call, outcome)  # this raises the error
-        marks = run.entry_marks(self._call, slot)
+        marks = run.rules.entry_marks(self._call, slot)
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
         item = inputs.finish(item, self._input, began_s)
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
@@ -525,7 +533,7 @@ class DurableCall:
             announced = await self._announce(repeatable)
             if isinstance(announced, bytes):
                 return await self._ended_earlier(announced)
-            self._given = self._run.given_to(self._call, self._slot)
+            self._given = self._run.rules.checks.given_to(self._call, self._slot)
             value = await self._act(announced)
         except BaseException as error:
             await self._failed(error)
@@ -567,7 +575,7 @@ class DurableCall:
         effects, start = self._run.effects, self._run.journal.start
         given, marks = (
             effects.capture(self._call),
-            self._run.entry_marks(self._call, self._slot),
+            self._run.rules.entry_marks(self._call, self._slot),
         )
         begun = start(effects.begin(self._call, given, repeatable=repeatable, marks=marks))
         try:
@@ -660,9 +668,9 @@ class DurableCall:
             return
         self._resolve()
         slot = self._slot
-        if run.is_strict and self._given is not None and self._call.kind is Kind.STEP:
+        if run.rules.checks.are_fatal and self._given is not None and self._call.kind is Kind.STEP:
             self._given.changes(slot)
-        await run.admit_cancellation(self._visit, self._origin, self._expired, slot)
+        await run.rules.failures.admit_cancellation(self._visit, self._origin, self._expired, slot)
         if slot.cancelled and slot.failure is not None:
             run.replay_output(slot)
             self._turn = Turn()
@@ -707,8 +715,8 @@ class DurableCall:
                 run.break_with(hidden_commit(f"{self._call}, whose transaction may have committed"))
             content = {"timeouts": sorted(set(expired)), "after_ms": run.elapsed_ms}
             timers = [*self._timers, *self._timeouts_at_start]
-            content |= run.describe_cancellation(self._slot, timers, expired)
-            item = run.failure(self._slot, Note.CANCELLED, content)
+            content |= run.rules.failures.describe_cancellation(self._slot, timers, expired)
+            item = run.raised.failure(self._slot, Note.CANCELLED, content)
             item = run.journal.inputs.attach(item, self._input)
             if run.commits is not None:
                 outer = self._outer_timeouts.values()

@@ -27,12 +27,7 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import CHILD, Call, Kind
 from agentnode.replay.journal.slots import Recorded, Slot
 from agentnode.replay.journal.store import insist
-from coord.client.journal_types import (
-    HINT_MARK,
-    RESOLVED_KEY,
-    UNLOCKED_HINT,
-    JournalCall,
-)
+from coord.client.journal_types import HINT_MARK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
 from coord.common.lost_locks import LOST_LOCK
@@ -205,7 +200,7 @@ class Locks:
             reason = _SURVIVED.format(**values)
             return (reason, None) if _may_be_read(call, entry) and not run.is_kept(reason) else None
         is_own_step = call.kind is Kind.STEP and not call.internal and block in _around.get()
-        if is_own_step and not (run.is_strict or decisions):
+        if is_own_step and not (run.rules.replays_in_order or decisions):
             return _OUTDATED.format(**values), entry
         return None
 
@@ -242,7 +237,7 @@ class Locks:
         return None
 
     def _reason(self, block: Block, request: JournalEntry) -> str:
-        return (_LOST + (_RERUN if self._run.parks_on_change else _FORK)).format(
+        return (_LOST + (_RERUN if self._run.rules.parking.parks_on_change else _FORK)).format(
             name=block.name,
             entry=request.number,
             before=request.number - 1,
@@ -306,8 +301,8 @@ class Locks:
         self._ending.discard(block)
         if block.number in run.history.unlocked:
             block.is_released = True
-            run.make_final(block.failures)
-        elif has_failed or not run.is_recording or run.is_behind():
+            run.rules.failures.make_final(block.failures)
+        elif has_failed or not run.is_recording or run.rules.is_behind():
             self._deferred.append(block)
         else:
             self._release(block)
@@ -327,7 +322,7 @@ class Locks:
         if suspends or (self._deferred and not run.waits.cancelling and self._holds_up_branch()):
             self.release_deferred()
         is_settled = not run.in_threads or not run.branches.has_threads
-        if suspends and self._unvisited and is_settled and not run.is_behind():
+        if suspends and self._unvisited and is_settled and not run.rules.is_behind():
             while self._unvisited:
                 self._send(Block(_UNKNOWN, number=self._unvisited.pop()))
         return await self.released()
@@ -340,7 +335,7 @@ class Locks:
         """Return whether a branch in a block awaits something other than a durable call, where a
         suspension would stop it. While another block waits, the run would also look deadlocked."""
         blocks, now_s = [*self._open], clock.now_s()
-        is_on_its_way = bool(self._unvisited) and self._run.is_behind()
+        is_on_its_way = bool(self._unvisited) and self._run.rules.is_behind()
         is_busy = bool(self._ending) or any(not one.calls for one in blocks)
         if is_busy and any(one.calls and not one.is_entered for one in blocks):
             return True
@@ -355,7 +350,7 @@ class Locks:
         return True
 
     def _release(self, block: Block) -> None:
-        self._run.make_final(block.failures)
+        self._run.rules.failures.make_final(block.failures)
         self._send(block)
 
     def _send(self, block: Block) -> None:

@@ -21,7 +21,7 @@ async def patched(run: Run, name: str) -> bool:
     run.check()
     key, answers = f"patched {name}", run.history.patches
     if key not in answers:
-        answers[key] = not run.is_behind()
+        answers[key] = not run.rules.is_behind()
         outcome = json.dumps(answers[key]).encode()
         item = JournalWrite(JournalState.STEP, f"{key}{HINT_MARK}{PATCH_HINT}", outcome)
         if run.order.is_open and not run.branches.alone:

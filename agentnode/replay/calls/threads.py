@@ -18,7 +18,9 @@ from agentnode.replay.calls.asides import keep_unread, unread_value
 from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
 from agentnode.replay.execution.branches import Origin
-from agentnode.replay.execution.run import Run, RunFiles, RunLocks, Send, StepFiles, Visit
+from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
+from agentnode.replay.execution.rules import Visit
+from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.execution.unreadable import keep_fields, park_or_raise
 from agentnode.replay.journal.call import Call, Kind, name_of
@@ -62,14 +64,14 @@ class BlockingCall:
 
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
         run = self._run
-        call = self._call = run.identify(self._call)
+        call = self._call = run.rules.identify(self._call)
         if run.services.hold is not None:
             perform = self._hold
         else:
             perform = partial(self._after_pause, perform)
 
         def work() -> tuple[bytes, Any]:
-            if items := run.items_before(call, self._slot, is_command=as_entry):
+            if items := run.rules.items_before(call, self._slot, is_command=as_entry):
                 self._on_loop(run.journal.write(*items))
             if (replayed := self._replay(as_entry)) is not None:
                 return replayed
@@ -81,13 +83,13 @@ class BlockingCall:
         found, visit = run.begin(call, self._origin), None
         commits = as_entry or call.kind is Kind.EFFECT
         try:
-            if (gate := run.held_back) is not None:
+            if (gate := run.calls.held_back) is not None:
                 self._on_loop(gate.wait())
             run.check()
-            self._slot = found if isinstance(found, Slot) else run.choose(found)
+            self._slot = found if isinstance(found, Slot) else run.rules.choose(found)
             visit = run.enter(call, self._slot, self._origin, commits)
             outcome, value = work() if visit is None else self._guarded(visit, work)
-            run.leave(call, self._slot, commits)
+            run.rules.leave(call, self._slot, commits)
         except Exception as error:
             if run.is_recording:
                 run.observe(call, self._origin, error)
@@ -119,17 +121,17 @@ class BlockingCall:
 
     def _guarded(self, visit: Visit, work: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
         run = self._run
-        if run.must_admit(visit):
-            self._on_loop(run.admit(visit))
+        if run.rules.must_admit(visit):
+            self._on_loop(run.rules.admit(visit))
             self._slot = visit.slot
         try:
             outcome, value = work()
         except Exception:
-            if run.must_confirm(visit):
-                self._on_loop(run.confirm(visit, None, has_failed=True))
+            if run.rules.must_confirm(visit):
+                self._on_loop(run.rules.confirm(visit, None, has_failed=True))
             raise
-        if run.must_confirm(visit):
-            self._on_loop(run.confirm(visit, outcome))
+        if run.rules.must_confirm(visit):
+            self._on_loop(run.rules.confirm(visit, outcome))
         return outcome, value
 
     def _replay(self, as_entry: bool) -> tuple[bytes, Any] | None:
@@ -151,12 +153,12 @@ class BlockingCall:
         except Exception as error:
             self._on_loop(park_or_raise(run, self._origin, error, entry))
             raise
-        if call.returns is not Any and run.lost_fields(entry.outcome, call.returns):
+        if call.returns is not Any and run.rules.checks.lost_fields(entry.outcome, call.returns):
             self._on_loop(keep_fields(run, self._origin, call, entry, call.returns))
         return entry.outcome, value
 
     def _replay_changes(self, entry: JournalEntry) -> None:
-        changes = self._run.recorded_changes(self._call, self._slot, entry)
+        changes = self._run.rules.checks.recorded_changes(self._call, self._slot, entry)
         if changes is not None and (problem := changes()):
             self._on_loop(self._run.refuse(self._origin, problem))
 
@@ -189,7 +191,7 @@ class BlockingCall:
             value = invoke() if timeout is None else timeout.call(invoke, self._on_loop)
         if self._run.session_grants.held:
             self._mistakes = self._run.session_grants.check_return(self._run, scope)
-        self._run.returned(self._slot)
+        self._run.rules.returned(self._slot)
         return value
 
     def _try(self, policy: Policy | None) -> Any:
@@ -228,7 +230,7 @@ class BlockingCall:
             self._run.files.check_thread(self._call)
             self._on_loop(self._prepare_files(self._run.files))
         self._input, began_s = inputs.capture(self._call), clock.now_s()
-        self._given = self._run.given_to(self._call, self._slot)
+        self._given = self._run.rules.checks.given_to(self._call, self._slot)
         value = unread_value(self._run, self._call, self._slot)
         try:
             if value is MISMATCH:
@@ -237,7 +239,7 @@ class BlockingCall:
             self._failed(error)
             raise
         self._run.held.check_cut_short()
-        changes, marks = self._changes(), self._run.entry_marks(self._call, self._slot)
+        changes, marks = self._changes(), self._run.rules.entry_marks(self._call, self._slot)
         outcome, value = self._run.outcome_of(self._call, self._refuse_coroutine(value))
         if value is MISMATCH:
             has_changes = bool(changes or self._files)
@@ -272,7 +274,7 @@ class BlockingCall:
             self._on_loop(self._prepare_files(self._run.files))
         try:
             given = effects.capture(self._call)
-            marks = self._run.entry_marks(self._call, self._slot)
+            marks = self._run.rules.entry_marks(self._call, self._slot)
             announced = self._on_loop(
                 effects.begin(self._call, given, repeatable=repeatable, marks=marks)
             )
@@ -280,7 +282,7 @@ class BlockingCall:
                 if self._files is not None:
                     self._on_loop(self._ended_earlier(self._files))
                 return announced, self._call.decode(announced)
-            self._given = self._run.given_to(self._call, self._slot)
+            self._given = self._run.rules.checks.given_to(self._call, self._slot)
             value = self._act(announced)
         except Exception as error:
             self._failed(error)

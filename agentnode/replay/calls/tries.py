@@ -72,7 +72,7 @@ class StepPostponed(BaseException):
 def waits_out_outages(run: Run, policy: Policy | None) -> bool:
     """Return whether a call under this policy is retried during an outage."""
     is_allowed = policy is None or policy.max_attempts > 1
-    return run.is_strict and is_allowed and run.held.claim.task_id != "local"
+    return run.rules.failures.waits_out_outages and is_allowed and run.held.claim.task_id != "local"
 
 
 class Tries:
@@ -154,7 +154,9 @@ class Tries:
 
     def may_follow(self, error: BaseException) -> bool:
         """Return whether any of the reasons for another try may apply to this error."""
-        is_outage = self._run.is_strict and outage_delay_ms(error) is not None
+        is_outage = (
+            self._run.rules.failures.waits_out_outages and outage_delay_ms(error) is not None
+        )
         return self.is_postponed or self._policy is not None or is_outage
 
     def allow(self, error: BaseException) -> bool:
@@ -204,7 +206,7 @@ class Tries:
         """Close a try that another one follows, in the step's own thread."""
         scope, self.scope, self.is_postponed = self.scope, None, False
         self._run.check()
-        if self._run.is_strict and scope is not None and scope.given is not None:
+        if self._run.rules.checks.are_fatal and scope is not None and scope.given is not None:
             scope.given.changes(scope.slot)
         self.count, self._uses = self.count + 1, enclosing_uses(self._run.held)
         self._has_emitted = scope is not None and scope.has_emitted
@@ -292,18 +294,19 @@ class Tries:
                 return
             slots.append(outer.slot)
             outer = outer.outer
-        run.idle_steps += slots
+        run.calls.idle_steps += slots
         try:
             due_s = clock.now_s() + _OTHER_STEPS_S
             while run.is_recording:
-                idle = len(set(run.idle_steps)) if clock.now_s() < due_s else None
-                if run.hold_calls_unless_busy(idle):
+                idle = len(set(run.calls.idle_steps)) + run.waits.count
+                is_early, is_busy = clock.now_s() < due_s, run.held.activity.delays_suspension
+                if run.calls.hold_unless_busy(idle if is_early else None, is_busy):
                     await shielded(run.journal.start(run.waits.interrupt(key)))
                     break
                 await asyncio.sleep(_POLL_S)
         finally:
             for one in slots:
-                run.idle_steps.remove(one)
+                run.calls.idle_steps.remove(one)
         run.check()
 
     async def _wait(

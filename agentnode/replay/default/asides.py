@@ -6,23 +6,15 @@ import json
 from collections.abc import Callable, Sequence
 from functools import partial
 from types import FunctionType, MethodType
-from typing import Any, NoReturn, Protocol
+from typing import Any
 
-from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.replay.default import flow
-from agentnode.replay.default.arguments import public_attributes
-from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.marking import Marker
-from agentnode.replay.default.mutations import (
-    IMMUTABLE,
-    Containers,
-    OverwrittenError,
-    UnstorableError,
-)
 from agentnode.replay.execution.blocking import busy_branches
-from agentnode.replay.execution.order import Order
+from agentnode.replay.execution.run import Run
 from agentnode.replay.journal import exception_data
+from agentnode.replay.journal.arguments import public_attributes
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import (
     captured_values,
@@ -31,8 +23,14 @@ from agentnode.replay.journal.functions import (
     is_of_application,
     parameter_name,
 )
-from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.marks import hints_text
+from agentnode.replay.journal.mutations import (
+    IMMUTABLE,
+    Containers,
+    OverwrittenError,
+    UnstorableError,
+)
 from agentnode.replay.journal.slots import WAITS_LEVEL, Slot
 from coord.client.serializer.environment import is_from_environment
 
@@ -40,25 +38,15 @@ _MAX_BRANCHES = 256
 _CAPTURED = "captured "  # begins the name of a captured value
 
 
-class _Run(Protocol):
-    held: HeldTask
-    history: History
-    branches: HintedBranches
-    order: Order
-    marker: Marker
-
-    def warn_once(self, subject: str, text: str) -> None: ...
-
-    def lost(self, what: str) -> NoReturn: ...
-
-
-def before_call(run: _Run, call: Call, slot: Slot, *, is_command: bool) -> list[JournalWrite]:
+def before_call(
+    run: Run, marker: Marker, call: Call, slot: Slot, *, is_command: bool
+) -> list[JournalWrite]:
     """Return the asides to write ahead of a call with hints or generated fields. If an earlier run
     has made the call, its models get back the values that they had then, such as their IDs."""
     history, items = run.history, []
     recorded = slot.failure or history.outcome(slot)
     # Without a checkpoint, the absence of hints says enough about a wait.
-    is_described = run.marker.checkpoint if call.kind is Kind.WAIT else is_command
+    is_described = marker.checkpoint if call.kind is Kind.WAIT else is_command
     if slot.hints and is_described and not recorded and Aside.CALL.key(slot) not in history.asides:
         items.append(Aside.CALL.item(slot, hints_text(slot.hints).encode()))
     if call.generated and recorded:
@@ -89,17 +77,17 @@ def _snapshot_unless_secret(value: object) -> Any:
 class Given:
     """What a step or effect is given, as it was at the start of the call."""
 
-    def __init__(self, run: _Run, call: Call) -> None:
-        self._run, self._call = run, call
-        values, shared = given_values(call), run.marker.shared
-        if run.marker.program is not None:
+    def __init__(self, run: Run, marker: Marker, call: Call) -> None:
+        self._run, self._marker, self._call = run, marker, call
+        values, shared = given_values(call), marker.shared
+        if marker.program is not None:
             captured = captured_values(call.function, shared)
             values |= {_CAPTURED + name: one for name, one in captured.items()}
         self._containers = Containers(values, shared)
         self._captured = [one for one in self._containers.roots if one.startswith(_CAPTURED)]
         self._is_alone = run.branches.is_sequential
         if not self._is_alone and self._containers.roots and run.order.is_open:
-            run.order.on_quiet = partial(_look_for_busy_branches, run)
+            run.order.on_quiet = partial(_look_for_busy_branches, run, marker)
             run.order.resume()
         function = inner_function(call.function)
         owner = function.__self__ if type(function) is MethodType else None
@@ -121,7 +109,7 @@ class Given:
             )
         if not (changed := self._containers.changed):
             return ()
-        is_own = self._is_alone or not (run.branches.thread or run.branches.has_been_busy)
+        is_own = self._is_alone or not (run.branches.thread or self._marker.branches.has_been_busy)
         if is_own and run.held.claim.feature_level >= WAITS_LEVEL:
             record = self._containers.record(changed)
             return [Aside.CHANGES.item(slot, record, run.held.claim.fencing_token)]
@@ -152,7 +140,7 @@ class Given:
 
     def _may_be_read(self, name: str) -> bool:
         """Return whether the code that follows the call may still use one of its arguments."""
-        program, branches = self._run.marker.program, self._run.branches
+        program, branches = self._marker.program, self._run.branches
         if program is None or (branches.thread and not branches.is_sequential):
             return True
         ahead = flow.ahead_of(program, branches, flow.stack_of(branches))
@@ -164,31 +152,31 @@ class Given:
         return self._captured[0] if is_gone and len(self._captured) == 1 else name
 
 
-def _look_for_busy_branches(run: _Run) -> None:
+def _look_for_busy_branches(run: Run, marker: Marker) -> None:
     """A replay repeats at the same moment only what branches do in reaction to durable calls."""
-    branches = run.branches
+    branches = marker.branches
     # Looking at a great many branches after every outcome would take quadratic time.
     branches.has_been_busy |= branches.count > _MAX_BRANCHES or any(busy_branches(branches))
     if branches.has_been_busy or branches.alone:
         run.order.on_quiet = None
 
 
-def given_to(run: _Run, call: Call) -> Given | None:
+def given_to(run: Run, marker: Marker, call: Call) -> Given | None:
     """Return what a call that is about to run could change, or None if that is nothing."""
     function = call.function
     is_plain = type(function) is FunctionType and not (function.__closure__ or call.kwargs)
     if is_plain and IMMUTABLE.issuperset(map(type, call.args)):
         return None
-    return Given(run, call) if is_of_application(call) else None
+    return Given(run, marker, call) if is_of_application(call) else None
 
 
 def recorded_changes(
-    run: _Run, call: Call, slot: Slot, entry: JournalEntry
+    run: Run, marker: Marker, call: Call, slot: Slot, entry: JournalEntry
 ) -> Callable[[], str] | None:
     """Return `Given.replay` for the call that has ended with this entry, if it changed anything."""
     asides = run.history.asides
     found = asides.get(Aside.CHANGES.key(slot, entry.fencing_token)) if asides else None
     if found is None:
         return None
-    given = Given(run, call)
+    given = Given(run, marker, call)
     return lambda: given.replay(found.outcome)

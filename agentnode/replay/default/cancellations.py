@@ -80,7 +80,9 @@ async def expect_cancellation(
     if call.kind is Kind.WAIT:
         run.history.reclaim_signal(slot)
     # The call keeps its place in the order, so it does not wait for this write.
-    run.journal.submit([run.dropping([entry.stored_key], attempt_failed=False)], lambda _: None)
+    run.journal.submit(
+        [run.raised.dropping([entry.stored_key], attempt_failed=False)], lambda _: None
+    )
 
 
 def _awaits_earlier_outcome(run: Run, position: int) -> bool:

@@ -8,14 +8,11 @@ from types import FunctionType
 from typing import Final
 
 from agentnode.replay.default import flow
-from agentnode.replay.default.arguments import (
-    argument_marks,
-    captured_mark,
-    has_own_key,
-)
+from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.hints import Describer, code_of
-from agentnode.replay.default.program import Program
-from agentnode.replay.execution.branches import Branches, Origin
+from agentnode.replay.default.program import program_of
+from agentnode.replay.execution.branches import Origin
+from agentnode.replay.journal.arguments import argument_marks, captured_mark, has_own_key
 from agentnode.replay.journal.call import Call, Kind, name_of, step_word, wait_words
 from agentnode.replay.journal.functions import captured_values, inner_function, is_of_application
 from agentnode.replay.journal.marks import (
@@ -44,9 +41,9 @@ class Marker:
     """`source` is "" in a run that detects no changes, and then only checkpoints are marked."""
 
     def __init__(
-        self, source: str, checkpoint: bytes, describer: Describer, branches: Branches
+        self, source: str, checkpoint: bytes, describer: Describer, branches: HintedBranches
     ) -> None:
-        self.program: Program | None = getattr(source, "program", None)
+        self.program = program_of(source)
         self.source = str(source)
         self.code = "" if self.program is None else self.program.mark
         self.deploy = self.source, self.code
@@ -55,13 +52,13 @@ class Marker:
         self.shared: Container[int] = () if self.program is None else self.program.whole.objects
         self.checkpoint = checkpoint_mark(checkpoint)
         self.is_deploy_marked = not source  # the journal shows which code the next step is from
-        self._describer, self._branches = describer, branches
+        self._describer, self.branches = describer, branches
         self._saved_at: flow.Position = ()
 
     def saved(self, checkpoint: bytes) -> None:
         """Note that the handler saves a checkpoint here."""
         self.checkpoint = checkpoint_mark(checkpoint)
-        self._saved_at = flow.position_of(flow.stack_of(self._branches)) if self.source else ()
+        self._saved_at = flow.position_of(flow.stack_of(self.branches)) if self.source else ()
 
     def hints(self, call: Call, origin: Origin) -> Hints:
         """Return the hints of a call."""
@@ -73,7 +70,7 @@ class Marker:
             and function.__qualname__ in self.names
             and self.is_deploy_marked
             and not (call.named or call.perform or origin.inside or self.checkpoint)
-            and (self._branches.thread or self._branches.alone)
+            and (self.branches.thread or self.branches.alone)
             and function.__name__ != "<lambda>"
         )
         marks = "" if is_usual else self._marks(call, origin)
@@ -100,7 +97,7 @@ class Marker:
         if not self.source:
             return self.checkpoint and str(Marks(checkpoint=self.checkpoint))
         is_step = call.kind is Kind.STEP and not call.named
-        is_concurrent = is_step and not (self._branches.thread or self._branches.alone)
+        is_concurrent = is_step and not (self.branches.thread or self.branches.alone)
         deploy = ("", "") if is_step and self.is_deploy_marked else self.deploy
         values, place, flags = call.target, "", self._flags(call)
         if deploy[0] and self.program is not None:
@@ -135,7 +132,7 @@ class Marker:
         flags = UNNAMED if self.names.isdisjoint(words) else ""
         flags += ATOMIC if call.perform else ""
         if self._saved_at:
-            stack = flow.stack_of(self._branches)
+            stack = flow.stack_of(self.branches)
             if flow.comes_after(flow.position_of(stack), self._saved_at):
                 flags += AFTER_SAVE + (IN_LOOP if flow.is_in_loop(stack) else "")
         return flags

@@ -9,14 +9,12 @@ from __future__ import annotations
 import ast
 import functools
 import inspect
-import linecache
 import sys
 import sysconfig
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 from itertools import islice
-from pathlib import Path
 from types import CodeType, CoroutineType, FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
@@ -25,6 +23,7 @@ from agentnode.interpreter.source import parse
 from agentnode.replay.default import stamps
 from agentnode.replay.default.hints import Code, code_of, frames_of
 from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.source import Source
 
 _OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = (sysconfig.get_path("stdlib"), "<frozen")
@@ -36,25 +35,12 @@ _RESUMABLE: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
-class Source(str):
-    """The mark of the file that defines a handler, together with the handler's `program`."""
-
-    __slots__ = ("program",)
-    program: Program
-
-
-def source_mark(function: Callable[..., Any], version: str) -> Source:
-    """Return the source of a handler. Call this when the handler is declared, because a deploy may
-    replace the file later. Bytecode would miss a module's constants."""
-    try:
-        path = inspect.getfile(inspect.unwrap(function))
-        is_cell = function.__module__ == "__main__" and not Path(path).exists()
-        text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
-    except (OSError, TypeError, ValueError):
-        text = ""
-    source = Source(digest(f"{version}\n{text}"))
-    source.program = Program(function, version, text)
-    return source
+def program_of(source: str) -> Program | None:
+    """Return the code behind a handler's source. All its runs share that."""
+    if not isinstance(source, Source):
+        return None
+    source.program = program = source.program or Program(*source.parts)
+    return program
 
 
 class Program:

@@ -11,14 +11,9 @@ from types import FunctionType, MethodType
 from typing import Any, Final
 
 from agentnode.errors import ReplayError
-from agentnode.replay.default.arguments import (
-    plain_text,
-    public_attributes,
-    sampled_text,
-)
 from agentnode.replay.default.hints import code_of
-from agentnode.replay.default.mutations import IMMUTABLE
 from agentnode.replay.journal.argument_hashes import all_fields, has_fields
+from agentnode.replay.journal.arguments import plain_text, public_attributes, sampled_text
 from agentnode.replay.journal.call import Call, Kind, name_of
 from agentnode.replay.journal.functions import (
     captured_values,
@@ -29,6 +24,7 @@ from agentnode.replay.journal.functions import (
 )
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import digest
+from agentnode.replay.journal.mutations import IMMUTABLE
 from agentnode.replay.journal.slots import shortened
 
 _DERIVED: Final = re.compile(r" \([\w+/]{12}\)$")

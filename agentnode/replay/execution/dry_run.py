@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from abc import abstractmethod
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final, NamedTuple, NoReturn
@@ -20,10 +20,12 @@ from agentnode.base.services import ContextServices
 from agentnode.errors import PermanentError, TaskSuspended
 from agentnode.replay.execution.blocking import busy_branches, is_sleeping
 from agentnode.replay.execution.branches import Origin
-from agentnode.replay.execution.run import Run, Send, Visit
+from agentnode.replay.execution.rules import Rules, Visit
+from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.inert import rebuilding
 from agentnode.replay.journal.slots import Slot
+from coord.client.runs.recordings import Recording
 from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 _POLL_S: Final = 0.01
@@ -58,20 +60,22 @@ class NextStep(NamedTuple):
     is_alone: bool
 
 
-class DryRun(Run):
+Taken = Sequence[tuple[Made, JournalEntry]]
+
+
+class DryRun(Run, ABC):
     """With `previews`, the run stops as soon as it is certain that a worker would not park it. A
-    subclass adds the class of a set of rules, which gets the `options`."""
+    subclass for each rule set interprets the result."""
 
     def __init__(
         self,
         held: HeldTask,
         services: ContextServices,
-        *options: Any,
+        new_rules: Callable[[Run], Rules],
+        recording: Recording,
         previews: bool,
-        state: str,
-        is_from_file: bool,
     ) -> None:
-        super().__init__(held, replace(services, hold=self._hold_unrecorded), *options)
+        super().__init__(held, replace(services, hold=self._hold_unrecorded), new_rules)
         self.describe: Callable[[Call], Any] = lambda _: None  # returns a call's input
         self.made: list[Made] = []
         self.unrecorded: list[Made] = []
@@ -82,9 +86,10 @@ class DryRun(Run):
         self.doubts: list[Callable[[], str]] = []  # see `agentnode.handler.adapters`
         self.read_keys: set[str] = set()  # likewise
         self.damage: Exception | None = None  # from reading a journal that no worker has written
-        self.is_from_file = is_from_file
+        self.is_from_file = recording.is_from_file
         self.omitted: JournalEntry | None = None  # the run stopped here, for lack of the value
-        self._previews, self._state = previews, state
+        self._previews, self._recording = previews, recording
+        self.may_continue = recording.state in ("ready", "scheduled", "claimed", "suspended")
         self._by_slot: dict[Slot, Made] = {}
         self._holding = 0
         self._stopped = asyncio.Event()
@@ -127,7 +132,7 @@ class DryRun(Run):
     # ---- calls
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
-        visit = super().enter(call, slot, origin, commits)  # type: ignore[safe-super]
+        visit = super().enter(call, slot, origin, commits)
         self._by_slot[slot] = made = Made(call, slot, origin, visit, self.describe(call))
         self.made.append(made)
         return visit
@@ -151,7 +156,7 @@ class DryRun(Run):
         """A preview stops after the last outcome, since no worker may have run what follows it."""
         super().end(call, visit)
         is_last = self._previews and self.replayed_to == self._last_position
-        if not is_last or self._state == "suspended" or not self.is_recording:
+        if not is_last or self._recording.state == "suspended" or not self.is_recording:
             return
         error = sys.exception()
         if isinstance(error, PermanentError) and error not in self.raised:
@@ -191,14 +196,14 @@ class DryRun(Run):
             if self.has_ended or self.is_suspended:
                 return
             busy = list(busy_branches(self.branches))
-            is_active = self._open > self._holding or any(map(is_sleeping, busy))
+            is_active = self.calls.count > self._holding or any(map(is_sleeping, busy))
             has_threads = self.in_threads and self.branches.has_other_threads
             is_stuck = not (is_active or busy or has_threads)
-            if is_stuck or not (self._has_more() or self._open > self._holding):
+            if is_stuck or not (self._has_more() or self.calls.count > self._holding):
                 break
             polls, progress = polls + 1 if progress == len(self.seen) else 0, len(self.seen)
             if polls > (_SLEEP_PATIENCE_POLLS if is_active else _PATIENCE_POLLS):
-                self.may_park = self.parks_on_change and self._has_more()
+                self.may_park = self.rules.parking.parks_on_change and self._has_more()
                 break
             await asyncio.sleep(_POLL_S)
         self.may_park |= self._may_park()
@@ -222,9 +227,31 @@ class DryRun(Run):
         """Unwind the handler as a suspension does."""
         if not self.has_ended:
             self._suspended_for = self._suspended_for or "a worker"
-            self._unwind()
+            self.unwind()
             self._stop(self.suspension)
 
     def _stop(self, error: Callable[[], BaseException]) -> None:
         super()._stop(error)
         self._stopped.set()
+
+    # ---- the result
+
+    @property
+    def has_records(self) -> bool:
+        return bool(self.history.outcomes or self.history.failures)
+
+    def lacks_detail(self, made: Made) -> bool:
+        """Return whether an old release has left a command's details out of the run history."""
+        return False
+
+    @abstractmethod
+    def not_replayed(self, replayed: Taken) -> Iterator[tuple[JournalEntry, bool]]:
+        """Yield the outcomes on the run's path that no call took, and whether one should have."""
+
+    @abstractmethod
+    def parked_at(self) -> tuple[int, object]:
+        """Return the number of the entry that has parked the run, and the visit in its place."""
+
+    @abstractmethod
+    def why_undecided(self) -> str:
+        """Return why only a worker can tell whether the run continues."""

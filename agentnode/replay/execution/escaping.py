@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 import sys
-from collections.abc import Awaitable, Callable, Container, Iterator
-from typing import Final, NamedTuple
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, Final, NamedTuple
 
+from agentnode.base.held import HeldTask
+from agentnode.base.outcome import Outcome, Unhandled
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.errors import ReplayError
 from agentnode.replay.execution.branches import Branches, Origin
 from agentnode.replay.journal import exceptions
 from agentnode.replay.journal.call import CHILD, Call
-from agentnode.replay.journal.history import History
-from agentnode.replay.journal.slots import Slot
+from agentnode.replay.journal.history import History, drop_entry
+from agentnode.replay.journal.slots import Note, Slot
+from agentnode.replay.journal.store import Journal
 from coord.client.journal_types import CHILD_FOLLOW_UP
 
 RETRY_CHILD_LEVEL: Final = 10
+_CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 _FAILURE: Final = re.compile(r"child (\S+) outcome \d+ \(failed\)\x1f")
 
 
@@ -38,9 +44,10 @@ class Raised:
     `acted_on` has the children whose failures the handler has answered with an action or decision,
     such as a refund. That stays true, so a retry of the task must not run them again."""
 
-    __slots__ = ("_by_id", "_failed_kinds", "acted_on", "child_retries")
-
-    def __init__(self) -> None:
+    def __init__(self, held: HeldTask, journal: Journal) -> None:
+        self._held, self._journal = held, journal
+        self.escaped: BaseException | None = None  # the handler has ended with it
+        self.final_keys: set[str] = set()  # of the failures that a retry may not repeat
         self._by_id: dict[int, _Raised] = {}
         self._failed_kinds = set[str]()
         self.acted_on: set[str] = set()
@@ -56,6 +63,7 @@ class Raised:
 
     def clear(self) -> None:
         """Free the exceptions, and what they refer to."""
+        self.escaped = None
         self._by_id.clear()
         self.child_retries.clear()
 
@@ -88,19 +96,47 @@ class Raised:
         if origin.cleanup or call.identity.partition(":")[0] not in self._failed_kinds:
             self.acted_on.update(origin.failed_children)
 
-    def lost_type(self, escaped: BaseException | None, history: History) -> ReplayError | None:
+    def lost_type(self, history: History) -> ReplayError | None:
         """Return an error if a failure that the handler once caught has escaped for lack of its
         class. Dropping it would make the step run again, with another outcome."""
-        raised = self._by_id.get(id(escaped))
+        raised = self._by_id.get(id(self.escaped))
         slot = None if raised is None else history.failures.get(raised.key)
         if not slot or not slot.failure or slot.failure.position > history.last_success:
             return None
-        return exceptions.lost_type(escaped)
+        return exceptions.lost_type(self.escaped)
 
-    async def retry_children(self, escaped: BaseException | None, final: Container[str]) -> bool:
-        """Return whether the handler has failed because of a child that runs again after all. The
-        failures under the `final` keys stay."""
-        retried = False
+    @property
+    def attempt(self) -> int:
+        """The number of the attempt, not counting those that ended with a lost lease."""
+        return self._held.claim.attempt - self._held.claim.lost_leases
+
+    def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
+        """Return the item that records a failure or a cancellation."""
+        key = slot.address.key(note, self._held.claim.fencing_token)
+        data = json.dumps({**content, "attempt": self.attempt}).encode()
+        return JournalWrite(JournalState.STEP, key, data)
+
+    def dropping(self, keys: list[str], *, attempt_failed: bool) -> JournalWrite:
+        """Return the item that drops failures: see `drop_entry`."""
+        token, acted_on = self._held.claim.fencing_token, sorted(self.acted_on)
+        entry = drop_entry(keys, attempt_failed=attempt_failed, token=token, acted_on=acted_on)
+        return JournalWrite(JournalState.STEP, *entry)
+
+    async def retry(self, keys: list[str], outcome: Outcome) -> Outcome:
+        """Have the next attempt repeat the failures under these keys, and return the outcome."""
+        keys = [one for one in keys if one not in self.final_keys]
+        try:
+            await self._journal.write_in_order(self.dropping(keys, attempt_failed=True))
+        except Exception:  # the failure of the attempt must still be reported
+            return outcome
+        if self._held.has_failed and await self._retry_children():
+            self._held.has_failed = False
+            return _CHILD_RUNS_AGAIN
+        return outcome
+
+    async def _retry_children(self) -> bool:
+        """Return whether the handler has failed because of a child that runs again after all."""
+        retried, escaped, final = False, self.escaped, self.final_keys
         for child in [child_in(one.key) for one in self._causes(escaped) if one.key not in final]:
             if child not in self.acted_on and (retry := self.child_retries.pop(child, None)):
                 with contextlib.suppress(Exception):  # the attempt then fails as usual

@@ -6,11 +6,10 @@ import asyncio
 import contextlib
 import json
 import threading
-from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
-from typing import Any, Final, NoReturn, Protocol
+from typing import Any, Final, NoReturn
 
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
@@ -21,11 +20,10 @@ from agentnode.base.outcome import (
     Outcome,
     Restarted,
     Suspended,
-    Unhandled,
     from_exception,
     give_up_locks,
 )
-from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.base.spending import knows_its_step
 from agentnode.base.work.activity import STOP_GRACE_S, Work
@@ -33,191 +31,82 @@ from agentnode.errors import (
     InsideStepError,
     PermanentError,
     ReplayError,
-    StepRunningError,
     TaskCancelledError,
     TaskSuspended,
 )
-from agentnode.replay.execution import timeouts
-from agentnode.replay.execution.branches import Branch, Branches, Origin
+from agentnode.replay.execution.branches import Branch, Origin
 from agentnode.replay.execution.commits import Commits
 from agentnode.replay.execution.escaping import Raised
+from agentnode.replay.execution.open_calls import OpenCalls
 from agentnode.replay.execution.order import Order
 from agentnode.replay.execution.output import DurableOutput, is_in_chat, is_output
-from agentnode.replay.execution.scope import Given, Scope, current_step
+from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
+from agentnode.replay.execution.rules import Rules, Visit
+from agentnode.replay.execution.scope import current_step
 from agentnode.replay.execution.session_grants import SessionGrants
 from agentnode.replay.execution.unawaited import ThreadCalls
 from agentnode.replay.execution.waits import Waits, grace_for
 from agentnode.replay.journal import exceptions
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.effects import Effects
-from agentnode.replay.journal.history import Aside, History, drop_entry, failure_id
+from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.idempotency import IdempotencyKeys
 from agentnode.replay.journal.lease_paths import Directories
 from agentnode.replay.journal.outcomes import is_mismatch
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths
 from agentnode.replay.journal.reads import SKIPPED_EFFECT, Reads
-from agentnode.replay.journal.slots import Note, Recorded, Slot
-from agentnode.replay.journal.store import Journal, OnWritten, Written, insist
+from agentnode.replay.journal.slots import Note, Slot
+from agentnode.replay.journal.store import Journal, Written, insist
 from coord.client.journal_types import JournalCall, is_discarded, split_key
 from coord.client.primitives.observers import Acquired
 from coord.common import clock
 
 PARKED: Final = "code that can continue it"  # what a parked run waits for
 _UNTRACKED: Final = contextlib.nullcontext()
-_CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 
 Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
 """Makes one request for a command, and returns the entry that it has written. None means that it
 has done nothing, and is to be sent again."""
 
-Expired = Callable[[], Awaitable[list[str]]]
-"""Returns the names of the timeouts around a call that have expired."""
 
-
-class Visit(Protocol):
-    """What the rules keep about one call. They may give it another slot while they admit it."""
-
-    slot: Slot
-
-
-class RunLocks(Protocol):
-    """See `agentnode.replay.calls.locks`."""
-
-    @property
-    def has_releases(self) -> bool: ...
-
-    def note_failure(self, slot: Slot) -> None: ...
-
-    def outdated(
-        self, call: Call, recorded: Recorded
-    ) -> tuple[str, JournalEntry | None] | None: ...
-
-    def obstacle(self, *, may_block: bool = False) -> Any: ...
-
-    def lost_before(self, position: int) -> tuple[str, JournalEntry] | None: ...
-
-    def acting(self) -> AbstractContextManager[None]: ...
-
-    def calling(self) -> AbstractContextManager[None]: ...
-
-    def delays_suspension(self) -> bool: ...
-
-    def release_deferred(self) -> None: ...
-
-    async def outlast_calls(self) -> None: ...
-
-    async def before_call(self, origin: Origin, obstacle: Any) -> None: ...
-
-    async def before_waiting(self, *, suspends: bool) -> bool: ...
-
-    async def released(self) -> bool: ...
-
-
-class StepFiles(Protocol):
-    """The part that workspaces have in one new step or effect: see `agentnode.workspace.files`.
-    Only `watch` and `writes` belong to the step's own thread."""
-
-    @property
-    def must_restore(self) -> bool:
-        """True if `start` has work to do that a run without interruptions might not have."""
-
-    def start(self) -> Awaitable[None]:
-        """Return when the files are ready for a try."""
-
-    def watch(self) -> None:
-        """Note that a try begins, and notice what it does with the files."""
-
-    def writes(self) -> Callable[[], bool]:
-        """Return a function that says whether the current try may be changing files."""
-
-    async def take_back(self) -> None:
-        """Undo the changes of a try that another one follows."""
-
-    async def failed(self, error: BaseException) -> None:
-        """Raise if an exception is the worker's fault, and so must not be recorded."""
-
-    def ended_earlier(self) -> None:
-        """Raise if the files lack the changes of an effect that another worker has finished."""
-
-    def submit(self, items: Sequence[JournalWrite], on_written: OnWritten) -> None:
-        """Do the same as `Journal.submit`, once the changes are stored."""
-
-    async def write(self, *items: JournalWrite) -> Written:
-        """Do the same as `submit`, and wait for the result."""
-
-    def end(self) -> None: ...
-
-
-class RunFiles(Protocol):
-    @property
-    def has_directory(self) -> bool: ...
-
-    def calls_model(self, is_waiting: Callable[[], bool]) -> None: ...
-
-    def check_thread(self, call: Call) -> None: ...
-
-    def step(self, call: Call, slot: Slot, origin: Origin) -> StepFiles | None: ...
-
-    async def check(self) -> None: ...
-
-    async def settled(self) -> None: ...
-
-    async def close(self) -> None: ...
-
-    def discard(self) -> None: ...
-
-
-class Run(ABC):
-    """The state that all durable calls of one run share. A subclass adds the replay rules.
+class Run:
+    """Whether the handler is running, suspended or has ended, and the parts that its calls share.
 
     `origin`, `begin` and `end` work in any thread, and so do the plain methods that a call uses in
-    between. Everything else belongs to the event loop. `source` changes with the handler's file."""
+    between. Everything else belongs to the event loop."""
 
-    is_strict = False
+    may_continue = True  # false in the offline replay of a run that has finished
 
     def __init__(
-        self,
-        held: HeldTask,
-        services: ContextServices,
-        branches: Branches,
-        history: History,
-        source: str,
+        self, held: HeldTask, services: ContextServices, new_rules: Callable[[Run], Rules]
     ) -> None:
         self.held = held
         self.services = services
-        self.history = history
-        self.source = source
+        self.lock = threading.Lock()  # for the state that calls change from several threads
+        self.rules = rules = new_rules(self)
+        self.branches, self.history, self.source = rules.branches, rules.history, rules.source
+        self.calls = OpenCalls(self.lock)
         self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
         self.retrying: Any = None  # see `agentnode.replay.calls.retry_policy`
-        self.idle_steps: list[
-            Slot
-        ] = []  # they wait for a suspension: see `agentnode.replay.calls.tries`
         self.locks: RunLocks | None = None
         self.files: RunFiles | None = None
         self.entries: Sequence[JournalEntry] = ()  # those of earlier runs that count
-        self._final_keys: set[str] = set()  # see `make_final`
         self.journal = Journal(held, services.journal)
         self.keys = IdempotencyKeys(held.claim, self.history)
         self.reads = Reads(held, services, self.journal) if held.claim.feeds_cache else None
         self.output: DurableOutput | None = None
-        self.branches = branches
         self.order = Order(self.branches)
         self.in_threads = False
         self.is_in_handler = True  # false while only the middleware around it runs
-        self.held_back: asyncio.Event | None = None  # while a suspension is being requested
-        self._began_s = self._active_s = clock.now_s()
-        self._lock = threading.Lock()
-        self._open = 0
-        self._exclusive: set[tuple[Kind, str]] = set()
-        self.raised = Raised()
-        self._unwind: Callable[[], object] = lambda: None
+        self._began_s = clock.now_s()
+        self.raised = Raised(held, self.journal)
+        self.unwind: Callable[[], object] = lambda: None
         self._suspended_for: str | None = None
         self._broken: BaseException | None = None
-        self._fatal: BaseException | None = None  # it fails the attempt even if it was caught
-        self._escaped: BaseException | None = None
+        self.fatal: BaseException | None = None  # it fails the attempt even if it was caught
         self.has_ended = self._is_concluded = False
         self._warned: set[str] = set()
-        self._thread = threading.get_ident()
+        self.loop_thread = threading.get_ident()
         self.thread_calls = ThreadCalls()
         self.session_grants = SessionGrants()
         self.mistakes: list[Exception] = []  # after one of these, no call may start
@@ -275,11 +164,11 @@ class Run(ABC):
             await self.output.load(segments)
             entries = [entry for entry in entries if not is_output(entry)]
         if entries:
-            self.entries = entries = self._in_force(self.directories.load(entries))
+            self.entries = entries = self.rules.in_force(self.directories.load(entries))
             self.history.load(entries)
         if ProjectPaths.folder:
             self._follow_project(entries)
-        await self._loaded(entries)
+        await self.rules.load(entries)
 
     def _follow_project(self, entries: Sequence[JournalEntry]) -> None:
         def write(item: JournalWrite) -> None:
@@ -298,16 +187,12 @@ class Run(ABC):
         `unwind` cancels the handler when the task suspends."""
         self.branches.watch(work)
         self.order.is_open = True
-        self._unwind = unwind
+        self.unwind = unwind
 
     def watch_thread(self) -> None:
         """Note that the handler runs in the current thread."""
-        self.branches.watch_thread()
+        self.rules.watch_thread()
         self.in_threads = True
-
-    def escaped(self, error: BaseException) -> None:
-        """Note the exception with which the handler has ended."""
-        self._escaped = error
 
     def close(self) -> None:
         """Note that the handler has ended. Calls that it left behind record only their values."""
@@ -321,58 +206,58 @@ class Run(ABC):
     @property
     def error(self) -> BaseException | None:
         """The exception behind a failure that `conclude` has returned."""
-        return self._escaped if self._fatal is None else self._fatal
+        return self.raised.escaped if self.fatal is None else self.fatal
 
     async def conclude(self, outcome: Outcome) -> Outcome:
         """Close the run, and return its outcome. A ReplayError counts even if it was caught."""
-        if self.held_back is not None:
-            await self.held_back.wait()
+        if self.calls.held_back is not None:
+            await self.calls.held_back.wait()
         with contextlib.suppress(TimeoutError):  # it is now the run's fatal error
             await self.check_timeouts(None)
-        await self._before_closing(outcome)
+        await self.rules.parking.check_outcome(outcome)
         if self.files is not None and self.is_recording and isinstance(outcome, Done | Restarted):
             await self.files.check()
         has_returned = self.is_recording and isinstance(outcome, Done)
         self.close()
         self._is_concluded = True
-        if (parked := await self._parking(outcome)) is not None:
+        if (parked := await self.rules.parking.verdict(outcome)) is not None:
             give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
             return parked
         if self.locks is not None and not self.is_suspended:
             await self.locks.outlast_calls()
-            if has_returned and self._fatal is None:
+            if has_returned and self.fatal is None:
                 self.locks.release_deferred()
             await self.locks.released()
         if self._suspended_for is not None:
             # The worker drops a result with a warning, because it no longer has the lease.
             return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
-        if self._fatal is None and self.thread_calls and isinstance(outcome, Done):
-            self._fatal = self.thread_calls.forgotten(None)
-        if self._fatal is None:
+        if self.fatal is None and self.thread_calls and isinstance(outcome, Done):
+            self.fatal = self.thread_calls.forgotten(None)
+        if self.fatal is None:
             return outcome
         give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
-        return from_exception(self._fatal, ())
+        return from_exception(self.fatal, ())
 
     async def finish(self, outcome: Outcome) -> Outcome:
         """Conclude the run if necessary, store what remains, and return its outcome."""
         try:
             outcome = outcome if self._is_concluded else await self.conclude(outcome)
-            if self.is_suspended or self.is_parked:
+            if self.is_suspended or self.rules.parking.is_parked:
                 return outcome
             if self.reads is not None:
                 outcome = await self.reads.confirm(outcome)
             if self.output is not None:
                 outcome = await self.output.finish(outcome)
-            if self._fatal is not None:
+            if self.fatal is not None:
                 if self.commits is not None and self.commits.stale:
                     with contextlib.suppress(Exception):  # the failure must still be reported
-                        item = self.dropping(self.commits.stale, attempt_failed=False)
+                        item = self.raised.dropping(self.commits.stale, attempt_failed=False)
                         await self.journal.write_in_order(item)
                 return outcome
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
-            return await self._after_failure(outcome) if is_retried else outcome
+            return await self.rules.failures.prepare_retry(outcome) if is_retried else outcome
         finally:
             try:
                 activity = self.held.activity
@@ -422,27 +307,15 @@ class Run(ABC):
         self.branches.close()
         self.raised.clear()
         self.session_grants.close()
-        self._escaped = self.commits = self.locks = None
-        self._unwind = lambda: None  # the handler's task refers back to this run
-
-    async def _retry_with(self, keys: list[str], outcome: Outcome) -> Outcome:
-        """Have the next attempt repeat the failures under these keys, and return the outcome."""
-        keys = [one for one in keys if one not in self._final_keys]
-        try:
-            await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
-        except Exception:  # the failure of the attempt must still be reported
-            return outcome
-        if self.held.has_failed and await self.raised.retry_children(
-            self._escaped, self._final_keys
-        ):
-            self.held.has_failed = False
-            return _CHILD_RUNS_AGAIN
-        return outcome
+        self.rules.free()
+        self.commits = self.locks = None
+        self.unwind = lambda: None  # the handler's task refers back to this run
 
     def _stop(self, error: Callable[[], BaseException]) -> None:
         if "waits" in self.__dict__:
             self.waits.end_all(error)
         self.order.close()
+        self.rules.parking.stop(error)
 
     # ---- calls
 
@@ -455,21 +328,24 @@ class Run(ABC):
                 f"a durable call is inside the transaction of {own.call}, which may be rolled back"
                 " or repeated: make the call before or after the transaction"
             )
-        return self._origin(own, function)
+        return self.rules.origin(own, function)
 
     def is_in_step(self) -> bool:
         """Return whether the caller is inside a step. A thread that was started without the
         handler's context may be inside any that is running."""
-        return current_step() is not None or (self.has_calls and not knows_its_step.get())
+        return current_step() is not None or (self.calls.count > 0 and not knows_its_step.get())
 
     def to_await(self, call: Coroutine[Any, Any, Any], origin: Origin) -> Coroutine[Any, Any, Any]:
         """Return a call of an async handler, and note it if a thread has made it."""
-        if threading.get_ident() != self._thread:
+        if threading.get_ident() != self.loop_thread:
             self.thread_calls[call] = origin.scope
         return call
 
     def check(self) -> None:
         """Raise an exception if no call may start."""
+        if self.is_recording and not self.mistakes:
+            return
+        is_refused = self.rules.failures.refuses_late_call()
         if self._suspended_for is not None:
             raise self.suspension()
         if self._broken is not None:
@@ -477,6 +353,8 @@ class Run(ABC):
         if self.mistakes:
             raise self.mistakes[0]
         self.held.check_cancelled()
+        if self.has_ended and is_refused:
+            raise self.left_behind()
 
     async def check_timeouts(self, caller: Branch | None) -> None:
         """End the attempt if a timeout has hidden a commit from the handler."""
@@ -501,15 +379,13 @@ class Run(ABC):
             self.before_call()
         if origin.scope is not None:
             origin.scope.note_nested_call()
-        is_ambiguous = call.named or (self.in_threads and not self.is_strict)
+        is_ambiguous = call.named or (self.in_threads and not self.rules.replays_in_order)
         is_exclusive = call.kind is not Kind.WAIT and is_ambiguous
-        with self._lock:
-            if is_exclusive and (call.kind, call.identity) in self._exclusive:
-                raise StepRunningError(call.identity)
-            found = self._count(call, origin)
+        with self.lock:
             if is_exclusive:
-                self._exclusive.add((call.kind, call.identity))
-            self._open += 1
+                self.calls.check_free(call)
+            found = self.rules.count(call, origin)
+            self.calls.add(call, is_exclusive)
         if call.kind is not Kind.WAIT:
             note_step(runs=False)
             if call.kind is Kind.EFFECT and self.reads is not None:
@@ -517,26 +393,23 @@ class Run(ABC):
         self.order.activity()
         return found
 
+    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
+        """See `Rules.enter`."""
+        return self.rules.enter(call, slot, origin, commits)
+
     def replayed(self, position: int) -> None:
         """Note that the handler observes a recorded outcome."""
         if self.replayed_to < position <= self.journal.inherited:
             self.replayed_to = position
 
-    @property
-    def has_calls(self) -> bool:
-        """True while a call is open."""
-        return self._open > 0
-
     def end(self, call: Call, visit: Visit | None) -> None:
         """Close a call."""
-        with self._lock:
+        with self.lock:
             if visit is not None:
-                self._close(visit)
-            self._open -= 1
-            self._exclusive.discard((call.kind, call.identity))
-            self._active_s = clock.now_s()
+                self.rules.close(visit)
+            self.calls.remove(call)
         self.order.activity()
-        if self._open and "waits" in self.__dict__:
+        if self.calls.count and "waits" in self.__dict__:
             if not self.in_threads:
                 self.waits.wake()
                 return
@@ -560,6 +433,8 @@ class Run(ABC):
 
     def doubt(self, subject: str, text: str) -> None:
         """Report that a replay of this code may give a wrong result. That stops a strict run."""
+        if self.rules.checks.are_fatal:
+            self.break_with(ReplayError(text))
         self.warn_once(subject, text)
 
     def note_grant(self, acquired: Acquired) -> None:
@@ -569,11 +444,11 @@ class Run(ABC):
     def outcome_of(self, call: Call, value: object) -> tuple[bytes, Any]:
         """Do the same as `round_trip`, with the error that the rules give."""
         try:
-            return self.round_trip(call, value)
+            return self.rules.checks.round_trip(call, value)
         except PermanentError as error:
             is_effect = call.kind is Kind.EFFECT
             problem = PermanentError(f"the effect took place, but {error}") if is_effect else error
-        return self.unusable(call, problem)
+        return self.rules.checks.unusable(call, problem)
 
     def decode(self, call: Call, outcome: bytes) -> Any:
         """Do the same as `Call.decode`. If no type has ever read the outcome, the rules give the
@@ -584,11 +459,11 @@ class Run(ABC):
             if not is_mismatch(outcome):
                 raise
             problem = error
-        return self.unusable(call, problem)
+        return self.rules.checks.unusable(call, problem)
 
     def check_mistakes(self) -> None:
         """Raise the ReplayError of a strict run that has noticed a mistake in an effect."""
-        if self.is_strict and isinstance(self._broken, ReplayError):
+        if self.rules.checks.are_fatal and isinstance(self._broken, ReplayError):
             raise self._broken
 
     def replay_output(self, slot: Slot) -> None:
@@ -617,30 +492,12 @@ class Run(ABC):
     def elapsed_ms(self) -> int:
         return round((clock.now_s() - self._began_s) * 1_000)
 
-    @property
-    def _attempt(self) -> int:
-        """The number of the attempt, not counting those that ended with a lost lease."""
-        return self.held.claim.attempt - self.held.claim.lost_leases
-
     def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
         """Return the item that records an exception. It names the failures that led to it, as of a
         nested step, so that they are dropped together."""
-        final = set(map(failure_id, self._final_keys))
-        causes = [one for one in self.causes_of(slot, error) if one not in final]
+        causes = self.rules.failures.causes_of(slot, error)
         content = {**exceptions.record_of(error), "caused_by": causes}
-        return self.failure(slot, Note.FAILED, content)
-
-    def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
-        """Return the item that records a failure or a cancellation."""
-        key = slot.address.key(note, self.held.claim.fencing_token)
-        data = json.dumps({**content, "attempt": self._attempt}).encode()
-        return JournalWrite(JournalState.STEP, key, data)
-
-    def dropping(self, keys: list[str], *, attempt_failed: bool) -> JournalWrite:
-        """Return the item that drops failures: see `drop_entry`."""
-        token, acted_on = self.held.claim.fencing_token, sorted(self.raised.acted_on)
-        entry = drop_entry(keys, attempt_failed=attempt_failed, token=token, acted_on=acted_on)
-        return JournalWrite(JournalState.STEP, *entry)
+        return self.raised.failure(slot, Note.FAILED, content)
 
     def learn(self, written: Written) -> None:
         """Add a note that was just written to the history."""
@@ -652,10 +509,7 @@ class Run(ABC):
         self.raised.add(slot, error)
         if self.locks is not None:
             self.locks.note_failure(slot)
-
-    def make_final(self, slots: Sequence[Slot]) -> None:
-        """Keep a retry from repeating these failed calls."""
-        self._final_keys.update(one.failure.entry.stored_key for one in slots if one.failure)
+        self.rules.failures.raising(slot, error)
 
     def replayed_failure(self, call: Call, slot: Slot) -> BaseException:
         """Return the recorded exception of a call."""
@@ -670,7 +524,7 @@ class Run(ABC):
     def break_with(self, error: BaseException, reported: BaseException | None = None) -> NoReturn:
         """Raise an error that ends the attempt, even if the handler catches it."""
         if self._broken is None:
-            self._broken, self._fatal = error, error if reported is None else reported
+            self._broken, self.fatal = error, error if reported is None else reported
         raise error
 
     async def park(self, origin: Origin) -> None:
@@ -685,6 +539,11 @@ class Run(ABC):
                 self._unwind_soon()
         raise self.suspension()
 
+    def park_soon(self) -> None:
+        """Do the same from any thread, without waiting for effects."""
+        self._suspended_for = PARKED
+        self.services.loop.call_soon_threadsafe(self._unwind_soon)
+
     def _unwind_soon(self) -> None:
         self._stop(self.suspension)
         asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
@@ -693,20 +552,25 @@ class Run(ABC):
         self, origin: Origin, reason: str, entry: JournalEntry | None = None
     ) -> NoReturn:
         """Park a run that cannot continue, or fail it if it may not be parked."""
-        if self.parks_on_change:
+        if self.rules.parking.parks_on_change:
             self.check()
-            self.note_change(reason, entry)
+            self.rules.parking.note_change(reason, entry)
             await self.park(origin)
         self.break_with(ReplayError(reason))
 
+    def is_kept(self, reason: str) -> bool:
+        """See `Parking.is_kept`."""
+        return self.rules.parking.is_kept(reason)
+
     def _unwind_unless_ended(self) -> None:
         if not self.has_ended:
-            self._unwind()
+            self.unwind()
 
     # ---- suspension: the methods of `waits.Handler`
 
     async def drained(self) -> None:
         await self.order.drained()
+        await self.rules.admit_waits()
 
     async def flush_output(self) -> None:
         if self.output is not None:
@@ -719,57 +583,32 @@ class Run(ABC):
                 await self.files.settled()
         return self.locks is not None and await self.locks.before_waiting(suspends=suspends)
 
-    def is_reacting(self) -> bool:
-        return self.order.is_busy
-
     def grace_left_s(self, pending: int) -> float | None:
-        if self._open > pending:
+        if self.calls.count > pending:
             return None
         if self.branches.alone or not (self.order.is_open or self.in_threads):
             return 0
         if self.in_threads and not self.branches.has_threads:
             return 0
-        return max(0, self._active_s + grace_for(pending) - clock.now_s())
+        return max(0, self.calls.active_s + grace_for(pending) - clock.now_s())
 
     def has_busy_lock(self) -> bool:
         if self.held.activity.delays_suspension():
             return True
         return self.locks is not None and self.locks.delays_suspension()
 
-    def has_timer_task(self) -> bool:
-        return timeouts.has_sleeping_task(self.branches)
-
     def waiting_begins(self) -> None:
         """Start the grace period again. A branch that has outlived the handler cannot wait, because
         a suspension would discard the handler's outcome."""
         if self.has_ended:
             raise self.left_behind()
-        self._active_s = clock.now_s()
-
-    def hold_calls(self, pending: int) -> bool:
-        with self._lock:
-            if self._open > pending:
-                return False
-            self.held_back = asyncio.Event()
-            return True
-
-    def hold_calls_unless_busy(self, idle_steps: int | None) -> bool:
-        """Keep new calls from starting, unless an effect is running, or more steps than these."""
-        with self._lock:
-            is_busy = idle_steps is not None and self._open > idle_steps + self.waits.count
-            is_busy = is_busy or self.held.activity.delays_suspension()
-            if is_busy or self.held_back or any(kind is Kind.EFFECT for kind, _ in self._exclusive):
-                return False
-            self.held_back = asyncio.Event()
-            return True
+        self.calls.active_s = clock.now_s()
 
     def release_calls(self, suspended_for: str | None) -> None:
-        assert self.held_back is not None
         self._suspended_for = suspended_for
-        gate, self.held_back = self.held_back, None
-        gate.set()
+        self.calls.release()
         if suspended_for is not None:
-            self._unwind()
+            self.unwind()
             self._stop(self.suspension)
 
     @property
@@ -779,196 +618,3 @@ class Run(ABC):
     def suspension(self) -> TaskSuspended:
         """Return the exception that unwinds the handler."""
         return (TaskSuspended if self.in_threads else exceptions.Unwinding)(self._suspended_for)
-
-    # ---- the rules: the beginning and the end
-
-    def _in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
-        """Return the entries that count."""
-        return entries
-
-    @abstractmethod
-    async def _loaded(self, entries: Sequence[JournalEntry]) -> None:
-        """Read what earlier runs have left, which `history` has indexed."""
-
-    @abstractmethod
-    async def _before_closing(self, outcome: Outcome) -> None:
-        """Judge the handler's outcome while its other branches can still continue."""
-
-    @abstractmethod
-    async def _parking(self, outcome: Outcome) -> Unhandled | None:
-        """Return what becomes of the task if it may not end with this outcome."""
-
-    @abstractmethod
-    async def _after_failure(self, outcome: Outcome) -> Outcome:
-        """Choose the failures that the next attempt repeats, and return the outcome."""
-
-    @property
-    def checkpoint_mark(self) -> str:
-        """Stands for the latest checkpoint, if the rules let a handler skip calls after one."""
-        return ""
-
-    @abstractmethod
-    def read_checkpoint(self) -> bytes:
-        """Return the checkpoint."""
-
-    @abstractmethod
-    def save_checkpoint(self, data: bytes) -> None:
-        """Save a checkpoint."""
-
-    def before_request(self, request: Any) -> None:  # noqa: B027
-        """Note that the caller is about to send an httpx request. Raises the suspension of a run
-        that may not send it."""
-
-    def uses_claim(self, what: str) -> None:  # noqa: B027
-        """Note that the caller uses something that differs from one claim to the next."""
-
-    # ---- the rules: one call, in the order in which it needs them
-
-    @abstractmethod
-    def _origin(self, scope: Scope | None, function: object) -> Origin: ...
-
-    @abstractmethod
-    def step_of(
-        self,
-        function: Callable[..., Any] | None,
-        args: Sequence[Any],
-        kwargs: Mapping[str, Any],
-        key: str | None,
-        inside: str,
-    ) -> Call:
-        """Return the call of a step. Raises PermanentError if it cannot be recorded."""
-
-    @abstractmethod
-    def identify(self, call: Call) -> Call:
-        """Return a call under its final identity."""
-
-    @abstractmethod
-    def _count(self, call: Call, origin: Origin) -> Any:
-        """See `begin`, which holds the lock."""
-
-    def choose(self, request: Any) -> Slot:
-        """Return the slot for a request of `begin`, once concurrent calls have taken theirs."""
-        raise NotImplementedError
-
-    @abstractmethod
-    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
-        """Note that a call has got its slot. Return its `Visit`, if the rules need one."""
-
-    @abstractmethod
-    def must_admit(self, visit: Any) -> bool:
-        """Return whether a call needs `admit`."""
-
-    @abstractmethod
-    async def admit(self, visit: Any) -> None:
-        """Return when a call may run or be replayed."""
-
-    async def expect_cancellation(
-        self, call: Call, slot: Slot, origin: Origin, branch: Branch | None
-    ) -> None:
-        """Block until the handler cancels an admitted call, as it did before, or return if the call
-        may run."""
-        raise NotImplementedError
-
-    @abstractmethod
-    def items_before(self, call: Call, slot: Slot, *, is_command: bool) -> Sequence[JournalWrite]:
-        """Return the asides to write ahead of a call."""
-
-    @abstractmethod
-    def recorded_changes(
-        self, call: Call, slot: Slot, entry: JournalEntry
-    ) -> Callable[[], str] | None:
-        """If a replayed call changed its data when it ran, return a function to call at its turn.
-        That returns why the run cannot continue, or ""."""
-
-    @abstractmethod
-    def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
-        """Return the fields of a recorded outcome without which the run may not continue."""
-
-    @abstractmethod
-    def given_to(self, call: Call, slot: Slot) -> Given | None:
-        """Return what a call that is about to run could change, or None if that is nothing."""
-
-    @abstractmethod
-    def describes_key_read(self, step: Scope) -> bool:
-        """Return whether to record that a step reads its idempotency key. Raises the suspension of
-        a run that may not act."""
-
-    def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
-        """See `Call.round_trip`."""
-        return call.round_trip(value)
-
-    def returned(self, slot: Slot) -> None:  # noqa: B027
-        """Note that the function of a call has returned. Raises the suspension of a run that may
-        not record that."""
-
-    def unusable(self, call: Call, error: PermanentError) -> NoReturn:
-        """Raise the error for an outcome that cannot be stored or read back."""
-        raise error
-
-    @abstractmethod
-    def entry_marks(self, call: Call, slot: Slot) -> str:
-        """Return the `marks` field for the entry that ends a step, or that begins an effect."""
-
-    @abstractmethod
-    def causes_of(self, slot: Slot, error: BaseException) -> list[str]:
-        """Return the IDs of the failures that a retry repeats together with this one."""
-
-    @abstractmethod
-    async def admit_cancellation(
-        self, visit: Any, origin: Origin, expired: Expired, slot: Slot
-    ) -> None:
-        """Return when the handler may see that it has cancelled a call."""
-
-    def describe_cancellation(
-        self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
-    ) -> dict[str, Any]:
-        """Return what the rules record about a cancellation under these timeouts."""
-        return {}
-
-    def must_confirm(self, visit: Any, *, is_cancelled: bool = False) -> bool:
-        """Return whether a call needs `confirm`."""
-        return False
-
-    async def confirm(self, visit: Any, outcome: bytes | None, *, has_failed: bool = False) -> None:
-        """Return if the handler may see an outcome. None is an exception or a cancellation."""
-        raise NotImplementedError
-
-    @abstractmethod
-    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
-        """Note that the handler observes the value of a call."""
-
-    @abstractmethod
-    def _close(self, visit: Any) -> None:
-        """See `end`, which holds the lock."""
-
-    # ---- the rules: what patches, types and adapters ask
-
-    @abstractmethod
-    def is_behind(self) -> bool:
-        """Return whether an earlier run got further than this one has."""
-
-    @property
-    @abstractmethod
-    def parks_on_change(self) -> bool:
-        """True if changed code would park this run."""
-
-    @property
-    @abstractmethod
-    def is_parked(self) -> bool:
-        """True once the run can only end by giving up its task."""
-
-    @abstractmethod
-    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
-        """Park the run when it ends. With an `entry`, an operator can rerun from its call."""
-
-    @abstractmethod
-    def is_kept(self, reason: str) -> bool:
-        """Return whether an operator has answered this reason for parking with `--keep`."""
-
-    @abstractmethod
-    def was_parked(self, reason: str) -> bool:
-        """Return whether the run was last parked for this reason."""
-
-    @abstractmethod
-    def note_of(self) -> dict[str, Any] | None:
-        """Return the note for the operator, if the run is parked for a change."""

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import ReplayError
 from agentnode.replay.execution.branches import Branches, Origin
+from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.history import Aside
@@ -40,7 +41,7 @@ _KEPT: Final = (
 
 class _Run(Protocol):
     branches: Branches
-    is_strict: bool
+    rules: Rules
     has_ended: bool
     source: str
 
@@ -92,7 +93,7 @@ class SessionGrants:
     def check_call(self, run: _Run, call: Call, origin: Origin) -> None:
         """Report a grant that the caller holds around a durable call."""
         for grant in self._of_caller(origin.scope):
-            site = f" (at {origin.site})" if run.is_strict and origin.site else ""
+            site = f" (at {origin.site})" if run.rules.checks.are_fatal and origin.site else ""
             self._report(run, grant, _AROUND, call, site)
 
     def check_return(self, run: _Run, step: Scope) -> list[JournalWrite]:
@@ -132,7 +133,7 @@ class SessionGrants:
 
     def _report(self, run: _Run, grant: _Grant, problem: str, call: Call, site: str = "") -> None:
         kind, name = grant.acquired.kind, grant.acquired.name
-        if run.is_strict:
+        if run.rules.checks.are_fatal:
             self._rejected += [one.acquired for one in self._of_caller(current_step())]
         text = problem.format(kind=kind, name=name, call=call, site=site)
         run.doubt(_SUBJECT, f"{text}. {_REMEDIES[kind]}, or acquire and release it inside one step")

@@ -30,7 +30,7 @@ def may_drop(run: Run, fields: list[str], what: str) -> bool:
     it. Otherwise the run is parked when it ends, and its guard has the reason."""
     reason = f"{would_drop(fields, what)}. {_KEEP}"
     if not run.is_kept(reason):
-        run.note_change(reason)
+        run.rules.parking.note_change(reason)
     return run.is_kept(reason)
 
 
@@ -38,7 +38,9 @@ async def keep_fields(
     run: Run, origin: Origin, what: Call | str, entry: JournalEntry | bytes, returns: Any
 ) -> None:
     """Park a run that would lose a field of a recorded outcome, unless an operator allows that."""
-    fields = run.lost_fields(entry if isinstance(entry, bytes) else entry.outcome, returns)
+    fields = run.rules.checks.lost_fields(
+        entry if isinstance(entry, bytes) else entry.outcome, returns
+    )
     if fields and not may_drop(run, fields, f"the outcome of {what}"):
         await run.park(origin)
 
@@ -73,12 +75,16 @@ async def park_or_raise(
 ) -> NoReturn:
     """Park a run because reading an outcome has raised `error`. With its `entry`, an operator can
     rerun the call. Raise the error if the run may not be parked, or if no type has ever read it."""
-    if not (run.source or run.is_strict) or (entry is not None and is_mismatch(entry.outcome)):
+    if not (run.source or run.rules.is_strict) or (
+        entry is not None and is_mismatch(entry.outcome)
+    ):
         raise error
     run.check()
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")
     reason = f"the code cannot read a recorded outcome: {problem}. {_REMEDY}"
-    run.note_change(reason, entry if entry is not None and _can_run_again(entry) else None)
+    run.rules.parking.note_change(
+        reason, entry if entry is not None and _can_run_again(entry) else None
+    )
     await run.park(origin)
     raise error
 

@@ -22,6 +22,10 @@ from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
 from agentnode.base.services import ContextServices, confirm, exposed
+from agentnode.replay.execution import timeouts
+from agentnode.replay.execution.branches import Branches
+from agentnode.replay.execution.open_calls import OpenCalls
+from agentnode.replay.execution.order import Order
 from agentnode.replay.journal.call import Kind, is_decision
 from agentnode.replay.journal.history import BACKOFF_KEY, History
 from agentnode.replay.journal.slots import WAITS_LEVEL, Note, Recorded, Slot
@@ -120,6 +124,9 @@ def _is_like_a_sleep(wait: Pending) -> bool:
 class Handler(Protocol):
     """What the waits need to know about the handler."""
 
+    branches: Branches
+    calls: OpenCalls
+    order: Order
     has_uncommitted_steps: bool
     source: str  # "" if it detects no changes
 
@@ -133,20 +140,11 @@ class Handler(Protocol):
         """Release the locks that wait for its next call, if that cannot come. Return whether there
         were any."""
 
-    def is_reacting(self) -> bool:
-        """Return whether it has yet to react to an outcome."""
-
     def grace_left_s(self, pending: int) -> float | None:
         """Return the time until it may be suspended, or None while other calls are running."""
 
     def has_busy_lock(self) -> bool:
         """Return whether a branch in a `ctx.lock` block may continue without any wait ending."""
-
-    def has_timer_task(self) -> bool:
-        """Return whether one of its tasks is a timer, which a suspension would lose."""
-
-    def hold_calls(self, pending: int) -> bool:
-        """Keep new calls from starting. Return False if one has started already."""
 
     def release_calls(self, suspended_for: str | None) -> None:
         """Let calls start again, or unwind the handler if the task was suspended."""
@@ -255,7 +253,9 @@ class Waits:
             await self._suspend(briefly=needs_worker or any(one.is_pause for one in self._pending))
 
     def _has_timeout(self) -> bool:
-        found = self._handler.has_timer_task() or any(one.has_timeout() for one in self._pending)
+        found = timeouts.has_sleeping_task(self._handler.branches) or any(
+            one.has_timeout() for one in self._pending
+        )
         if found:
             self._warn(
                 "an asyncio timeout around a wait keeps the task from suspending: pass timeout_ms"
@@ -370,7 +370,7 @@ class Waits:
         return bool(waits)
 
     async def _take(self, wait: Pending) -> JournalEntry | None:
-        if self._handler.is_reacting() and not wait.has_yielded:
+        if self._handler.order.is_busy and not wait.has_yielded:
             wait.has_yielded = True  # a message that a cancelled call takes has to be returned
             return None
         wait.has_yielded = False
@@ -487,7 +487,7 @@ class Waits:
         elif _is_like_a_sleep(waits[0]) and (notes := self._note_pending()):
             await asyncio.gather(*notes)
             return
-        if not self._handler.hold_calls(len(waits)):
+        if not self._handler.calls.hold(len(waits)):
             return
         waits_for = None
         try:

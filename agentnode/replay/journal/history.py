@@ -61,7 +61,7 @@ class Aside(StrEnum):
     ENCLOSES = "encloses"  # a step has started an atomic one, which its failure does not undo
     UNREAD = "unread"  # the value of a step, which did not match its annotation
     GENERATED = "generated"  # the values of `Call.generated`
-    CHANGES = "changes"  # see `agentnode.replay.default.mutations`
+    CHANGES = "changes"  # see `agentnode.replay.journal.mutations`
 
     def key(self, slot: Slot, token: int = 0) -> str:
         """Return the key of its entry. The changes of a step belong to one fencing `token`."""

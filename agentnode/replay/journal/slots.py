@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.journal.call import Kind
-from agentnode.replay.journal.marks import SEPARATOR, Hints, digest
+from agentnode.replay.journal.marks import SEPARATOR, Hints, digest, marks_in
 from coord.client.journal_types import HINT_MARK
 
 WAITS_LEVEL: Final = 8
@@ -143,3 +143,14 @@ class Slot:
     def scope(self) -> str:
         """The part of their identity that calls inside this one share."""
         return self.address.scope
+
+
+def function_of(address: Address) -> str:
+    """Return the function's name in the address of a step without a key."""
+    return address.identity.rpartition(":")[0] or address.identity[:-12]
+
+
+def is_of_another_round(key: str, checkpoint: str) -> bool:
+    """Return whether an entry's key lacks this checkpoint mark. Older SDKs wrote no marks."""
+    found = address_in(key)
+    return found is None or marks_in(found[0].hints.marks).checkpoint != checkpoint

@@ -6,21 +6,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalWrite
-from agentnode.base.services import ContextServices
 from agentnode.errors import TaskSuspended
 from agentnode.replay.execution.branches import THREAD, Branch, Origin
-from agentnode.replay.execution.order import Order, Turn
+from agentnode.replay.execution.order import Turn
+from agentnode.replay.execution.run import Run
 from agentnode.replay.journal import call as calls
 from agentnode.replay.journal.slots import Slot
-from agentnode.replay.journal.store import Journal, Written
+from agentnode.replay.journal.store import Written
 from agentnode.replay.strict.branches import Activity, NumberedBranches
 from agentnode.replay.strict.judge import Call, Difference, Judge, Record
 from agentnode.replay.strict.records import Past, Remark, Stored
@@ -43,7 +41,7 @@ class Visit(Call):
     caller: Branch
     task: asyncio.Task[Any] | None
     scope: str  # the mark of the enclosing step
-    began_after: Slot | None  # see `FailureRules.describe_cancellation`
+    began_after: Slot | None  # see `StrictFailures.describe_cancellation`
     unstable: str | None = None  # see `Sharing.unstable_value`; None if nothing may be shared
     id: str = field(default="", kw_only=True)  # the fields of `Call` are set only for a judge
     name: str = field(default="", kw_only=True)
@@ -56,28 +54,21 @@ class Visit(Call):
         return str(self.call)
 
 
-class _Run(Protocol):
-    held: HeldTask
-    services: ContextServices
-    journal: Journal
-    order: Order
+class _Parking(Protocol):
+    def differs(self, difference: Difference) -> None:
+        """Park the run."""
 
-    @property
-    def branches(self) -> NumberedBranches: ...
-
-    def check(self) -> None: ...
-
-    def differs(self, difference: Difference) -> None: ...
-
-    def stalls(self, record: Record) -> None: ...
+    def stalls(self, record: Record) -> None:
+        """Unwind the handler, so that it is replayed later. That frees what its branches hold."""
 
 
 class Gate:
     """`enter`, `is_open_for` and `leave` need the run's `lock`, and work in any thread. The rest
     belongs to the event loop."""
 
-    def __init__(self, run: _Run, past: Past, lock: threading.Lock) -> None:
-        self._run, self.past, self._lock = run, past, lock
+    def __init__(self, run: Run, branches: NumberedBranches, past: Past, parking: _Parking) -> None:
+        self._run, self.past, self._lock = run, past, run.lock
+        self._branches, self._parking = branches, parking
         self._judges: dict[str, Judge] = {}
         self._visits: dict[Visit, None] = {}
         self._waiting: set[Visit] = set()
@@ -177,7 +168,7 @@ class Gate:
         self._progress += 1
         if self.past.stalled_in is not None:
             self._note_recovery()
-        if self._run.branches.has_other_threads:
+        if self._branches.has_other_threads:
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self._run.services.loop.call_soon_threadsafe(self._release_with_lock)
         elif self._waiting or self._ending:
@@ -238,7 +229,7 @@ class Gate:
         try:
             while self._waiting or (self._ending and not self._ending.done):
                 await asyncio.sleep(pause_s := min(max(idle_s / 4, _POLL_S[0]), _POLL_S[1]))
-                if self._run.branches.has_other_threads and idle_s < _SETTLING_S:
+                if self._branches.has_other_threads and idle_s < _SETTLING_S:
                     await asyncio.to_thread(time.sleep, min(pause_s, _THREAD_PAUSE_S))
                 await self._run.order.drained()
                 self._run.check()
@@ -267,7 +258,7 @@ class Gate:
         activity = self._activity(record, visits, ending is not None)
         is_settled = idle_s >= _SETTLING_S
         is_blocked = is_settled and activity is Activity.ACQUIRING
-        is_idle = activity is Activity.NONE and (is_settled or not self._run.branches.thread)
+        is_idle = activity is Activity.NONE and (is_settled or not self._branches.thread)
         if is_blocked and judge.can_defer(record):
             self._defer(judge, only_follow_ups=False)
         elif (
@@ -277,7 +268,7 @@ class Gate:
         ):
             self._resolve(judge, judge.difference(record))
         elif activity and idle_s >= _PATIENCE_S[activity] * 2 ** self.past.stalls[record.id]:
-            self._run.stalls(record)
+            self._parking.stalls(record)
 
     def _stays_stuck(self, judge: Judge, record: Record, waiting: list[Visit]) -> bool:
         """After one stall, further replays are pointless if the record's own branch makes another
@@ -290,7 +281,7 @@ class Gate:
 
     def _activity(self, record: Record, visits: list[Visit], is_ending: bool) -> Activity | None:
         """Return None if the record belongs to the handler's own task, which cannot make it now."""
-        branches = self._run.branches
+        branches = self._branches
         is_root_held = is_ending or any(one.caller is branches.root for one in visits)
         if is_root_held and not record.branch and record.call is None:
             return None
@@ -312,7 +303,7 @@ class Gate:
     def _resolve(self, judge: Judge, difference: Difference) -> None:
         visit = difference.call
         if not (isinstance(visit, Visit) and judge.follow(difference)):
-            self._run.differs(difference)
+            self._parking.differs(difference)
             return
         kept = [visit.id, self.past.notes.kept[visit.id]]
         self._run.journal.submit([self.remark(Remark.KEPT, kept)], lambda _: None)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from agentnode.replay.default.branches import HintedBranches
-from agentnode.replay.default.changes.facts import Fact, function_of, role_of
+from agentnode.replay.default.changes.facts import Fact, role_of
 from agentnode.replay.default.changes.past import UNNAMED_WAIT, Past
 from agentnode.replay.default.changes.verifier import Proposal, Role
 from agentnode.replay.default.hints import differ_in_unchanged_code, outermost_code, stable_part
@@ -18,7 +18,7 @@ from agentnode.replay.execution.branches import THREAD, Origin
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import marks_in, scope_mark
-from agentnode.replay.journal.slots import Slot
+from agentnode.replay.journal.slots import Slot, function_of
 
 
 @dataclass(slots=True, eq=False, kw_only=True)

@@ -16,15 +16,8 @@ from agentnode.replay.default.changes.verifier import Record, Role
 from agentnode.replay.default.reused_keys import is_derived
 from agentnode.replay.journal.call import APPROVAL, CHILD, Call, Kind, is_decision
 from agentnode.replay.journal.history import Aside, History
-from agentnode.replay.journal.marks import (
-    PAID,
-    Hints,
-    Marks,
-    hints_in,
-    marks_in,
-    scope_mark,
-)
-from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
+from agentnode.replay.journal.marks import PAID, Hints, Marks, hints_in, marks_in, scope_mark
+from agentnode.replay.journal.slots import Address, Note, Slot, address_in, function_of, shortened
 from coord.client.journal_types import split_key
 
 _CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:", "$lock:")
@@ -33,11 +26,6 @@ _FOLLOW_UP: Final = re.compile(r"wait (child \S+ \w+ \d+$|\$(reply|approval|lock
 _NO_CALLS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN, JournalState.EFFECT_NOT_DONE)
 EFFECTS: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_DONE)
 WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
-
-
-def function_of(address: Address) -> str:
-    """Return the function's name in the address of a step without a key."""
-    return address.identity.rpartition(":")[0] or address.identity[:-12]
 
 
 def role_of(kind: Kind, function: str, *, is_command: bool) -> Role:

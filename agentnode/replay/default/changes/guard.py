@@ -13,12 +13,10 @@ import math
 from collections import deque
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
-from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
-from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes import parking
 from agentnode.replay.default.changes.comparison import Comparison, Visit
 from agentnode.replay.default.changes.facts import Fact
@@ -33,12 +31,11 @@ from agentnode.replay.default.changes.verifier import Role, Verdict, Verifier
 from agentnode.replay.default.marking import Marker
 from agentnode.replay.execution.blocking import busy_branches
 from agentnode.replay.execution.branches import Origin
-from agentnode.replay.execution.order import Order
+from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import Call, Kind, is_decision
-from agentnode.replay.journal.history import PATH_KEY, Aside, History
+from agentnode.replay.journal.history import PATH_KEY, Aside
 from agentnode.replay.journal.marks import checkpoint_mark
 from agentnode.replay.journal.slots import Slot
-from agentnode.replay.journal.store import Journal
 from coord.client.journal_types import PARKED_KEY
 from coord.common import clock
 
@@ -49,35 +46,19 @@ _ANSWERED: Final = (
 )
 
 
-class _Run(Protocol):
-    held: HeldTask
-    history: History
-    journal: Journal
-    branches: HintedBranches
-    order: Order
-    marker: Marker
-    replayed_to: int
-
-    def check(self) -> None: ...
-
-    def warn_once(self, subject: str, text: str) -> None: ...
-
-    async def park(self, origin: Origin) -> None: ...
-
-
 class Guard:
     """Compares one run with its past. The plain methods need the run's lock, and the coroutines
     belong to the event loop. Once the run is parked, they raise its suspension."""
 
-    def __init__(self, run: _Run, entries: Sequence[JournalEntry]) -> None:
-        self._run, marker = run, run.marker
+    def __init__(self, run: Run, marker: Marker, entries: Sequence[JournalEntry]) -> None:
+        self._run, self._marker, self._branches = run, marker, marker.branches
         self.past = past = Past(entries, run.history, run.held.claim, marker.deploy, marker.program)
         behaviors = () if marker.program is None else marker.program.fixed.behaviors
-        self._comparison = Comparison(past, run.history, run.branches, behaviors)
+        self._comparison = Comparison(past, run.history, self._branches, behaviors)
         self._keeps = Keeps(past, self._comparison, marker.source)
         own = (one for one in past.facts.values() if not one.marks.scope)
         self._verifier = Verifier[Fact, Visit](own)
-        self._others = Others(run, past)
+        self._others = Others(run, marker.branches, past)
         self.rounds = Rounds(past)
         self.readings = Readings(
             past, self._comparison, self.rounds, run.history, marker.program, run.held.claim.attempt
@@ -108,7 +89,7 @@ class Guard:
 
     def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
         """Note that a call has got its slot."""
-        visit = self._comparison.begin(call, slot, origin, commits, self._run.marker.checkpoint)
+        visit = self._comparison.begin(call, slot, origin, commits, self._marker.checkpoint)
         fact = self.past.facts.get(slot.scope)
         visit.is_allowed = self._keeps.allows(visit)
         if fact is not None:
@@ -198,14 +179,14 @@ class Guard:
                     await self._park(visit, doubt)
                 # A wait does nothing to the world, so it need not wait for the other branches.
                 if not (self._others.active or self._others.is_busy(visit)):
-                    await self._check_commitment(visit, Outlook(None, self._run.branches, visit))
+                    await self._check_commitment(visit, Outlook(None, self._branches, visit))
             await self._commit(visit)
             if visit.is_new and any(self._comparison.missed(visit)):
                 await self._insert(visit)
         return found
 
     def _outlook(self, visit: Visit) -> Outlook:
-        return Outlook(self._run.marker.program, self._run.branches, visit)
+        return Outlook(self._marker.program, self._branches, visit)
 
     async def _look_for_record(self, visit: Visit, outlook: Outlook) -> None:
         """Give a new call a record, if an operator or the rules for unchanged code allow that."""
@@ -326,7 +307,7 @@ class Guard:
     async def _check_skipped(self, commitment: Visit) -> None:
         position = self.past.commitments.get(commitment.slot.scope, 0)
         for visit in self._after_skip.values():
-            if self._run.branches.is_unrelated(commitment.origin.branch, visit.origin.branch):
+            if self._branches.is_unrelated(commitment.origin.branch, visit.origin.branch):
                 continue
             facts = self._comparison.before_checkpoint(visit, position)
             if found := [one for one in facts if self._comparison.is_redeployed(one, visit)]:
@@ -375,7 +356,7 @@ class Guard:
         call = visit.slot.scope
         if not visit.commits or visit.is_new or call in self.past.inserted or self.change:
             return
-        branches, branch = self._run.branches, visit.origin.branch
+        branches, branch = self._branches, visit.origin.branch
 
         def is_behind(fact: Fact) -> bool:
             if branches.is_sequential:
@@ -439,7 +420,7 @@ class Guard:
             overdue = [one for one in missed if one.is_basis and comparison.is_own(one, visit)]
             if not overdue or visit.call.internal:
                 continue
-            if not self._run.branches.is_unique(visit.origin.branch):
+            if not self._branches.is_unique(visit.origin.branch):
                 continue
             rivals = [fact for fact in overdue if fact.function == visit.function]
             if likely := comparison.counterparts(visit, rivals):
@@ -470,7 +451,7 @@ class Guard:
         """Return whether a running step may read its idempotency key, which makes it an action.
         This cannot wait for other branches, so it judges only a run that has none."""
         visit = next((one for one in self._others.active if one.slot is slot), None)
-        if visit is not None and visit.is_new and self._run.branches.is_sequential:
+        if visit is not None and visit.is_new and self._branches.is_sequential:
             visit.commits = True
             outlook = self._outlook(visit)
             if self.change is None and (found := self._blocking(visit, outlook)):
@@ -533,14 +514,14 @@ class Guard:
             return True
         # The exception that is being handled may still end the attempt.
         is_handled = not commitment.origin.cleanup or commitment.call.kind is Kind.WAIT
-        is_apart = self._run.branches.is_unrelated(commitment.origin.branch, visit.origin.branch)
+        is_apart = self._branches.is_unrelated(commitment.origin.branch, visit.origin.branch)
         return is_handled and not is_apart
 
     async def _check_basis(self, visit: Visit, before: float) -> None:
         """Invariant 2, for a commitment at this position."""
         if not self._verifier.added:
             return
-        branches, before = self._run.branches, min(before, self._last_binding())
+        branches, before = self._branches, min(before, self._last_binding())
 
         def skipped() -> list[Fact]:
             running = {one.hint for one in branches}
@@ -565,7 +546,7 @@ class Guard:
 
     def _is_settled(self, visit: Visit, found: list[Fact]) -> bool:
         """Return whether no other branch will take these records, although some are busy."""
-        branches, comparison = self._run.branches, self._comparison
+        branches, comparison = self._branches, self._comparison
         is_root = not visit.origin.branch and branches.root not in busy_branches(branches)
         own = [fact for fact in found if comparison.is_own(fact, visit)]
         return any(is_root or comparison.is_edited(fact, visit) for fact in own)
@@ -590,7 +571,7 @@ class Guard:
             with contextlib.suppress(Exception):  # without the note, it would only stop here again
                 await self._write(self._next_path_key(), {"per_round": self.change.per_round})
                 return REPLAYS_AGAIN
-        note = parking.note_of(self.change, self.past, run.history, run.marker.source)
+        note = parking.note_of(self.change, self.past, run.history, self._marker.source)
         if self.past.parked is None or json.loads(self.past.parked.outcome) != note:
             with contextlib.suppress(Exception):  # the run is parked even if its journal is full
                 await self._write(f"{PARKED_KEY}{run.held.claim.fencing_token}", note)

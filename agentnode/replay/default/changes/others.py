@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import bisect
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 from agentnode.replay.default.branches import HintedBranches
 from agentnode.replay.default.changes.comparison import Visit
@@ -18,10 +18,10 @@ from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.default.hints import stable_part
 from agentnode.replay.execution.blocking import busy_branches, is_sleeping
 from agentnode.replay.execution.branches import THREAD
-from agentnode.replay.execution.order import Order, Turn
-from agentnode.replay.journal.history import Aside, History
+from agentnode.replay.execution.order import Turn
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.marks import ATOMIC
-from agentnode.replay.journal.store import Journal
 from coord.common import clock
 
 # How long branches that await something other than durable calls may go without making one. They
@@ -32,20 +32,11 @@ _POLL_S: Final = 0.05
 _NEVER: Final = float("inf")
 
 
-class _Run(Protocol):
-    history: History
-    journal: Journal
-    branches: HintedBranches
-    order: Order
-
-    def check(self) -> None: ...
-
-
 class Others:
     """`active` has the handler's own open calls, except waits."""
 
-    def __init__(self, run: _Run, past: Past) -> None:
-        self._run, self._past = run, past
+    def __init__(self, run: Run, branches: HintedBranches, past: Past) -> None:
+        self._run, self._branches, self._past = run, branches, past
         self.active: set[Visit] = set()
         self.progress_s = clock.now_s()  # when a call last took a recorded outcome
         self._doubting: set[Visit] = set()  # the calls that wait in `certain`
@@ -103,7 +94,7 @@ class Others:
                 delayed = self.active - {visit} if awaits_calls(found) else set()
                 if not (delayed or self.is_busy(visit)) or is_settled(found):
                     break
-                busy = busy_branches(self._run.branches)
+                busy = busy_branches(self._branches)
                 will_continue = delayed - self._doubting or any(map(is_sleeping, busy))
                 idle_s = clock.now_s() - max(began_s, self.progress_s)
                 if idle_s >= (_SLEEP_PATIENCE_S if will_continue else _PATIENCE_S):
@@ -118,12 +109,12 @@ class Others:
 
     def is_busy(self, visit: Visit) -> bool:
         """Return whether another branch may make a call without any durable call ending first."""
-        return visit.origin.branch == THREAD or any(busy_branches(self._run.branches))
+        return visit.origin.branch == THREAD or any(busy_branches(self._branches))
 
     def concerning(self, branch: str) -> Callable[[Fact], bool]:
         """Return a test for the commitments that a call in a branch has to answer for. It leaves
         out most of a cancelled branch, and those that a running branch will answer for itself."""
-        branches = self._run.branches
+        branches = self._branches
         lineage = branches.lineage_of(branch)
         running = {one.hint for one in branches}.difference(lineage)
         alike = set(map(stable_part, running))

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.replay.default.arguments import changed_argument
 from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import WAITS, Fact, is_commitment
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
+from agentnode.replay.journal.arguments import changed_argument
 from agentnode.replay.journal.call import APPROVAL, Kind
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import marks_in

@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import takewhile
 
-from agentnode.replay.default.arguments import TARGET_CHARS
 from agentnode.replay.default.changes import parking, verifier
 from agentnode.replay.default.changes.comparison import Comparison, Visit
 from agentnode.replay.default.changes.facts import Fact
@@ -23,6 +22,7 @@ from agentnode.replay.default.hints import is_same_lambda
 from agentnode.replay.default.matching import Knowledge
 from agentnode.replay.default.program import Program
 from agentnode.replay.default.reused_keys import is_derived
+from agentnode.replay.journal.arguments import TARGET_CHARS
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import Hints, marks_in

@@ -19,8 +19,6 @@ from agentnode.replay.default.changes.facts import Fact
 from agentnode.replay.default.changes.parking import Change
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
-from agentnode.replay.journal.marks import marks_in
-from agentnode.replay.journal.slots import address_in
 
 REPLAYS_AGAIN: Final = (
     "the loop has resumed at its checkpoint, so the run replays without the earlier rounds"
@@ -30,18 +28,9 @@ STALE_ROUND: Final = (
     " skip that round, this is the wrong outcome: give the call a key that includes the round, or"
     " use ctx.restart instead of a checkpoint"
 )
-STALE_APPROVAL: Final = (
-    "was already requested with equal content under another checkpoint, so its decision may belong"
-    " to an earlier round. In a loop, include the round in the name or content and skip finished"
-    " rounds, or use ctx.restart. Request a one-time approval before reading the checkpoint"
-)
 DROPPED_OUTPUT: Final = (
     "the handler resumed at a checkpoint, and the durable output that it did not emit again was"
     " dropped. To keep the output of finished work, use ctx.restart instead of a checkpoint"
-)
-UNCOUNTED_CHARGE: Final = (
-    "the handler resumed at a checkpoint and charges outside a step, so the cluster may take the"
-    " charge for a replay and not count it. Charge inside the step that makes the paid call"
 )
 
 
@@ -120,9 +109,3 @@ def _line(identity: str, site: str) -> str:
 def _agree(fact: Fact, outcome: bytes) -> bool:
     """The outcome of setting a board key is its version, which always differs."""
     return fact.function.startswith("board.set") or fact.entry.outcome == outcome
-
-
-def is_of_another_round(key: str, checkpoint: str) -> bool:
-    """Return whether an entry's key lacks this checkpoint mark. Older SDKs wrote no marks."""
-    found = address_in(key)
-    return found is None or marks_in(found[0].hints.marks).checkpoint != checkpoint

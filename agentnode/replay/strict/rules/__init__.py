@@ -1,1 +1,1 @@
-"""The parts of `StrictRun`, each with the rules of one subject."""
+"""The strict side of `execution/rules.py`. Start at `matching`, which creates the other parts."""

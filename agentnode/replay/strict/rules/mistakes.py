@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import FunctionType
 from typing import Any, Final, NoReturn
 
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError, ReplayError
 from agentnode.interpreter.functions import cells_of
+from agentnode.replay.execution.rules import Checks
+from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Given
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import is_of_application
 from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.outcomes import exact_round_trip, lost_fields
 from agentnode.replay.journal.slots import Slot
+from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
-from agentnode.replay.strict.rules.state import RunState
 
 _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _VARIES: Final = (
@@ -29,23 +31,36 @@ _VARIES: Final = (
 _CHECKPOINT: Final = "a checkpoint"
 
 
-class MistakeRules(RunState):
-    def doubt(self, subject: str, text: str) -> None:
-        self.reject(text)
+class Mistakes(Checks):
+    are_fatal = True
+
+    def __init__(self, run: Run, application: Application, visits: Mapping[Slot, Visit]) -> None:
+        self._run, self._application, self._visits = run, application, visits
+        self.has_calls = False
+        self._varies = ""  # why the handler may make no durable call
+
+    def reject(self, text: str, site: str = "") -> NoReturn:
+        """End the task with a ReplayError, even if the handler catches it."""
+        self._run.break_with(ReplayError(f"{text} (at {site})" if site else text))
+
+    def note_call(self, site: str) -> None:
+        if self._varies:
+            self.reject(self._varies, site)
+        self.has_calls = True
 
     def read_checkpoint(self) -> bytes:
         self.uses_claim(_CHECKPOINT)
-        return self.held.claim.checkpoint
+        return self._run.held.claim.checkpoint
 
     def save_checkpoint(self, data: bytes) -> None:
         self.uses_claim(_CHECKPOINT)
-        self.held.report(checkpoint=data)
+        self._run.held.report(checkpoint=data)
 
     def uses_claim(self, what: str) -> None:
-        if not self.is_in_step() and (self.is_in_handler or what == _CHECKPOINT):
+        if not self._run.is_in_step() and (self._run.is_in_handler or what == _CHECKPOINT):
             remedy = ", or start each round with ctx.restart" * (what == _CHECKPOINT)
             self._varies = _VARIES.format(what=what) + remedy
-            if self._has_calls or self.output is not None:
+            if self.has_calls or self._run.output is not None:
                 self.reject(self._varies)
 
     def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
@@ -64,8 +79,8 @@ class MistakeRules(RunState):
         is_plain = type(function := call.function) is FunctionType and not cells_of(function)
         if data is None or (is_plain and not data.images) or not is_of_application(call):
             return None
-        is_alone = self.branches.is_sequential and not self._visits[slot].was_held
-        return Watch(call, self._identities.application, self._changed, is_alone=is_alone)
+        is_alone = self._run.branches.is_sequential and not self._visits[slot].was_held
+        return Watch(call, self._application, self._changed, is_alone=is_alone)
 
     def _changed(self, call: Call, slot: Slot, what: str) -> Sequence[JournalWrite]:
         """An effect has happened, so its outcome is recorded together with the mistake."""
@@ -76,16 +91,16 @@ class MistakeRules(RunState):
             " does not belong to the run, or that other runs change, in a global variable, and"
             " reach it from a module-level function instead of passing or binding it"
         )
-        if self.branches.has_other_threads:
+        if self._run.branches.has_other_threads:
             text += ". If another thread has changed it meanwhile, give the call a copy"
         if call.kind is not Kind.EFFECT:
             self.reject(text, self._site_of(call))
         with contextlib.suppress(ReplayError):
             self.reject(text, self._site_of(call))
         reason = f"{call} changed its data when it ran. --keep continues without that change"
-        return [Aside.CHANGES.item(slot, json.dumps([text, self.source, reason]).encode())]
+        return [Aside.CHANGES.item(slot, json.dumps([text, self._run.source, reason]).encode())]
 
-    def _reject_unstable(self, visit: Visit) -> NoReturn:
+    def reject_unstable(self, visit: Visit) -> NoReturn:
         what = described(visit.call, visit.unstable or "")
         self.reject(
             f"{visit.call} depends on {what}, which other branches change while its own waits for"
@@ -98,15 +113,19 @@ class MistakeRules(RunState):
     def recorded_changes(
         self, call: Call, slot: Slot, entry: JournalEntry
     ) -> Callable[[], str] | None:
-        found = self.history.asides.get(Aside.CHANGES.key(slot)) if self.history.asides else None
+        found = (
+            self._run.history.asides.get(Aside.CHANGES.key(slot))
+            if self._run.history.asides
+            else None
+        )
         if found is None:
             return None
         text, source, reason = json.loads(found.outcome)
 
         def problem() -> str:
-            if source == self.source and not self.is_kept(reason):
+            if source == self._run.source and not self._run.is_kept(reason):
                 self.reject(text, self._site_of(call))
-            return "" if self.is_kept(reason) else reason
+            return "" if self._run.is_kept(reason) else reason
 
         return problem
 

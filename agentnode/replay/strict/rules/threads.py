@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import threading
-from functools import cached_property
 from typing import Final, NoReturn
 
 from agentnode.interpreter.patches import watch_timeouts
 from agentnode.interpreter.threads import held_locks
+from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
-from agentnode.replay.strict.application import is_library
-from agentnode.replay.strict.rules.state import RunState
+from agentnode.replay.strict.application import Application, is_library
+from agentnode.replay.strict.rules.mistakes import Mistakes
+from agentnode.replay.strict.rules.parking import StrictParking
 
 _TIMEOUT: Final = (
     "the handler stopped waiting for its other threads after a timeout, and they make durable"
@@ -24,43 +25,43 @@ _LOCK: Final = (
 )
 
 
-class ThreadRules(RunState):
-    _timed_out_at = ""  # the site of a wait that has expired
+class ThreadChecks:
+    def __init__(
+        self, run: Run, application: Application, parking: StrictParking, mistakes: Mistakes
+    ) -> None:
+        self._run, self._application = run, application
+        self._parking, self._mistakes = parking, mistakes
+        self._timed_out_at = ""  # the site of a wait that has expired
+        self._holders: dict[object, int] = {}  # the first thread that made a call under each lock
 
-    @cached_property
-    def _holders(self) -> dict[object, int]:
-        """The first thread that made a call under each lock."""
-        return {}
-
-    def watch_thread(self) -> None:
-        super().watch_thread()
+    def watch(self) -> None:
         watch_timeouts(self._on_timeout)
 
     def _on_timeout(self, module: str, site: str) -> None:
-        if not self.is_recording or current_step() is not None or not self._is_own(module):
+        if not self._run.is_recording or current_step() is not None or not self._is_own(module):
             return
         self._timed_out_at = site
-        if self.branches.has_other_threads:
+        if self._run.branches.has_other_threads:
             self._stop_after_timeout()
 
     def _stop_after_timeout(self) -> NoReturn:
-        with self._lock:
-            judge = self.gate.judge_of("")
+        with self._run.lock:
+            judge = self._parking.gate.judge_of("")
             if judge is not None and (record := judge.next or judge.awaited()) is not None:
-                self.stalls(record)  # this replay is slower than the run was
-                raise self.suspension()
-        self.reject(_TIMEOUT, self._timed_out_at)
+                self._parking.stalls(record)  # this replay is slower than the run was
+                raise self._run.suspension()
+        self._mistakes.reject(_TIMEOUT, self._timed_out_at)
 
-    def check_threads(self, site: str) -> None:
+    def check_call(self, site: str) -> None:
         """Check a call outside any step, once other threads make calls too."""
-        if not self.is_recording:
+        if not self._run.is_recording:
             return
         if self._timed_out_at:
             self._stop_after_timeout()
         thread = threading.get_ident()
         for name, lock in held_locks(self._is_own):
             if self._holders.setdefault(lock, thread) != thread:
-                self.reject(_LOCK.format(name=name), site)
+                self._mistakes.reject(_LOCK.format(name=name), site)
 
     def _is_own(self, module: str) -> bool:
-        return not is_library(module, self._identities.application.package)
+        return not is_library(module, self._application.package)

@@ -76,9 +76,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "wait-cuts-off-a-step",
-        "agentnode/replay/execution/run.py",
-        "            self._open += 1\n",
-        "            self._open = 1\n",
+        "agentnode/replay/execution/open_calls.py",
+        "        self.count += 1\n",
+        "        self.count = 1\n",
         "tests/unit/agentnode/replay/test_replay_waits.py::test_a_signal_ends_a_race_with_a_running_step",
     ),
 )

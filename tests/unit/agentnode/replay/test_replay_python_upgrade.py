@@ -5,7 +5,8 @@ import runpy
 import pytest
 
 from agentnode.replay.default import hints, stamps
-from agentnode.replay.default.program import source_mark
+from agentnode.replay.default.program import program_of
+from agentnode.replay.journal.source import source_mark
 from tests.support.edited_files import EditedApp
 
 
@@ -197,5 +198,5 @@ async def work(ctx, *, sizes=(1, 2)):
 
 def test_every_version_of_python_computes_the_same_stamp(tmp_path):
     (file := tmp_path / "varied.py").write_text(VARIED)
-    stamp = source_mark(runpy.run_path(str(file))["work"], "1").program.stamp
+    stamp = program_of(source_mark(runpy.run_path(str(file))["work"], "1")).stamp
     assert stamp == stamps.PYTHON + "3999D913"

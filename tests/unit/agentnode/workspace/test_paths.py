@@ -42,14 +42,14 @@ async def in_coroutine(ctx, name=None):
     async with ctx.workspace(name) as root:
         await ctx.step(visit, root)
         await ctx.step(visit, root)
-    return ctx._run.is_strict
+    return ctx._run.rules.is_strict
 
 
 def in_thread(ctx, name=None):
     with ctx.workspace(name) as root:
         ctx.step(visit, root)
         ctx.step(visit, root)
-    return ctx._run.is_strict
+    return ctx._run.rules.is_strict
 
 
 @pytest.mark.slow

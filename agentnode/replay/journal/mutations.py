@@ -17,12 +17,12 @@ from operator import is_
 from typing import Any, Final
 
 from agentnode.errors import PermanentError
-from agentnode.replay.default.arguments import plain_text
-from agentnode.replay.default.redaction import redacted, with_secrets
 from agentnode.replay.journal import exception_data
 from agentnode.replay.journal.argument_hashes import has_fields
+from agentnode.replay.journal.arguments import plain_text
 from agentnode.replay.journal.marks import digest
 from agentnode.replay.journal.outcomes import decode_outcome, encode_outcome
+from agentnode.replay.journal.redaction import redacted, with_secrets
 
 IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _MAX_CONTAINERS: Final = 256  # for each value

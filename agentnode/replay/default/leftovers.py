@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import gc
 from bisect import bisect
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from datetime import date
 from decimal import Decimal
 from enum import Enum
@@ -20,30 +20,22 @@ import pydantic
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.default.changes.past import Past
-from agentnode.replay.default.dry_run import DefaultDryRun
-from agentnode.replay.execution.dry_run import DryRun, Made
+from agentnode.replay.execution.dry_run import DryRun, Taken
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.slots import address_in
-from agentnode.replay.strict.dry_run import StrictDryRun
 from coord.client.journal_types import is_discarded
 from coord.client.runs.recordings import Recording
 
 _MAX_DEPTH: Final = 8
 
-Taken = Sequence[tuple[Made, JournalEntry]]
-
 
 def not_replayed(
-    run: DefaultDryRun | StrictDryRun, recording: Recording, replayed: Taken
+    run: DryRun, recording: Recording, replayed: Taken, past: Past | None, off_path: frozenset[str]
 ) -> Iterator[tuple[JournalEntry, bool]]:
     """Yield the outcomes on the run's path that no call took, and whether one should have."""
-    if isinstance(run, StrictDryRun):
-        numbers = {one.number for one in run.unreached() if one.has_outcome}
-        yield from ((one, True) for one in recording.journal if one.number in numbers)
-        return
     history = run.history
     entries = [one for one in recording.journal if not is_discarded(one)]
-    past = run.guard.past if run.guard else Past(entries, history, recording.claim)
+    past = past or Past(entries, history, recording.claim)
     taken = run.read_keys.union(one.slot.key for one in run.made)
     steps = _Steps(run, replayed, past)
     is_in_step = recording.state not in ("completed", "restarted", "suspended") and any(
@@ -58,7 +50,7 @@ def not_replayed(
             is_skipped = past.has_skipped and fact.marks.checkpoint != past.checkpoint
             is_taken = fact.is_reached or fact.slot.taken
             is_expected = not (is_taken or is_skipped or fact.marks.scope or fact.slot.dropped)
-            if is_expected and fact.slot.scope not in run.off_path:
+            if is_expected and fact.slot.scope not in off_path:
                 # Later code may have run a changed step again, and left this outcome behind.
                 yield entry, fact.source == past.deployed[0] or position > run.replayed_to
         elif not run.has_resumed:

@@ -1,4 +1,4 @@
-"""A run under the strict rules. The `run_*` modules have its state and its other parts."""
+"""The strict rules: identifies each call, matches it with its record, and admits it."""
 
 from __future__ import annotations
 
@@ -8,48 +8,118 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, Final, NoReturn
 
-from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.base.outcome import HeldBackError
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.interpreter.functions import place_of
 from agentnode.interpreter.stack import calling_site
 from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.pacing import pause_loading
+from agentnode.replay.execution.rules import Rules
+from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import inner_function, is_of_application
+from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import Hints, Marks, hints_text, scope_mark
 from agentnode.replay.journal.slots import Slot
+from agentnode.replay.strict.answers import Answers
+from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.data import OWNER
 from agentnode.replay.strict.gate import Visit
+from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Standing
-from agentnode.replay.strict.nodes import CurrentNode
+from agentnode.replay.strict.model_requests import check_request
+from agentnode.replay.strict.nodes import CurrentNode, Nodes
 from agentnode.replay.strict.parking import Change
 from agentnode.replay.strict.records import (
     ANSWER,
     LATE,
+    Past,
     Remark,
+    Stored,
     id_of,
     is_follow_up,
     name_and_data,
 )
-from agentnode.replay.strict.rules.failures import FailureRules
-from agentnode.replay.strict.rules.mistakes import MistakeRules
-from agentnode.replay.strict.rules.parking import ParkingRules
-from agentnode.replay.strict.rules.threads import ThreadRules
+from agentnode.replay.strict.revoking import Revocations
+from agentnode.replay.strict.rules.failures import StrictFailures
+from agentnode.replay.strict.rules.mistakes import Mistakes
+from agentnode.replay.strict.rules.parking import StrictParking
+from agentnode.replay.strict.rules.threads import ThreadChecks
+from agentnode.replay.strict.sharing import Sharing
 from coord.client.journal_types import STRICT_HINT
 
+STRICT_LEVEL: Final = 11
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
 
-class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
-    """Identifies each call, matches it with its record, and admits it."""
+class StrictRules(Rules):
+    """`handler` is the function that the run executes."""
 
-    def _origin(self, scope: Scope | None, function: object) -> Origin:
+    is_strict = replays_in_order = True
+    branches: NumberedBranches
+    parking: StrictParking
+    failures: StrictFailures
+    checks: Mistakes
+
+    def __init__(self, run: Run, source: str, handler: object) -> None:
+        self._run, self.source, self.application = run, str(source), Application(handler)
+        self.branches = branches = NumberedBranches(run.held.claim.task_id)
+        self.history = history = History(is_exact=True)
+        self._visits: dict[Slot, Visit] = {}  # the open calls
+        self._answers = answers = Answers()
+        self.parking = StrictParking(run, branches, Past((), history, None, self.source), answers)
+        self.gate = self.parking.gate
+        self.failures = StrictFailures(run, branches, self.parking, answers, self._visits)
+        self.checks = Mistakes(run, self.application, self._visits)
+        self._threads = ThreadChecks(run, self.application, self.parking, self.checks)
+        self._identities = Identities(self.application, history, self.checks.reject)
+        self._counts = Counts(history)
+        self._sharing = Sharing(branches)
+        self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
+
+    @cached_property
+    def _nodes(self) -> Nodes:
+        return Nodes(self.history)
+
+    def in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
+        self.parking.revocations = Revocations(entries, self.source)
+        return [one for one in entries if not self.parking.revocations.ignores(one)]
+
+    async def load(self, entries: Sequence[JournalEntry]) -> None:
+        claim = self._run.held.claim
+        if claim.feature_level < STRICT_LEVEL and self._run.services.hold is None:
+            raise HeldBackError(
+                f"strict=True needs feature level {STRICT_LEVEL}, and the cluster is below it:"
+                " upgrade every node, then run `coord cluster level raise`"
+            )
+        if claim.handover is not None:
+            await pause_loading(entries)
+            self.gate.past = Past(entries, self.history, claim.handover, self.source)
+            self._counts = Counts(self.history)
+            self.checks.has_calls = any(self.gate.past.records.values())
+            await pause_loading(entries)
+
+    def free(self) -> None:
+        self._answers.clear()
+        self._sharing.clear()
+        self._identities.free()
+        self._repeating.clear()
+
+    def watch_thread(self) -> None:
+        super().watch_thread()
+        self._threads.watch()
+
+    def origin(self, scope: Scope | None, function: object) -> Origin:
         site = calling_site()
-        thread = self.branches.calling() if self.in_threads else None
+        thread = self.branches.calling() if self._run.in_threads else None
         if scope is None and self.branches.has_other_threads:
-            self.check_threads(site)
+            self._threads.check_call(site)
         inside = "" if scope is None else scope.slot.scope
         return Origin(site, scope, inside, handling=sys.exception(), thread=thread)
 
@@ -66,6 +136,12 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             self._refuse_lambda(call.function)
         return call
 
+    def value_step_of(
+        self, function: Callable[..., Any], arguments: list[Any], inside: str
+    ) -> Call:
+        names = [one for one in arguments if isinstance(one, str | int)]
+        return self.step_of(function, names, {}, None, inside)
+
     def _refuse_lambda(self, function: Any) -> NoReturn:
         """Nothing has run under a wrong identity yet, so the run can wait for corrected code."""
         file, line = place_of(inner_function(function))
@@ -74,18 +150,18 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             " by which a replay could recognize its step. Give the call a key, as in"
             ' ctx.step(lambda: ..., key="fetch"), or pass a named function'
         )
-        if self.held.claim.task_id == "local":
-            self.reject(reason)
-        self._halt(Change(reason))
-        raise self.suspension()
+        if self._run.held.claim.task_id == "local":
+            self.checks.reject(reason)
+        self.parking.halt(Change(reason))
+        raise self._run.suspension()
 
     def identify(self, call: Call) -> Call:
         if call.kind is _STEP:
             step = current_step() if self.gate.unbound else None
             return call if step is None else self._nodes.identify(call, step.slot.scope)
         call = self._identities.other(call)
-        if call.kind is Kind.EFFECT and self._effect_keys.is_reused(call):
-            self.reject(
+        if call.kind is Kind.EFFECT and self.failures.effect_keys.is_reused(call):
+            self.checks.reject(
                 f"the key of {call} already belongs to an effect with another function or other"
                 " data, so this one did not run. Give each effect its own key, such as"
                 f' f"{call.identity[:40]}-{{order.id}}". If that renames the first effect, the'
@@ -93,22 +169,10 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
             )
         return call
 
-    def check(self) -> None:
-        """After a failed attempt, a branch that it has left behind could answer a failure that the
-        retry repeats."""
-        if self.mistakes or not self.is_recording:
-            if not self._has_result and (step := current_step()) is not None:
-                self._cut_short.add(step.slot)
-            super().check()
-            if self.has_ended and not self._has_result:
-                raise self.left_behind()
-
-    def _count(self, call: Call, origin: Origin) -> Slot:
-        if self._varies:
-            self.reject(self._varies, origin.site)
-        self._has_calls = True
+    def count(self, call: Call, origin: Origin) -> Slot:
+        self.checks.note_call(origin.site)
         branches, kind, inside = self.branches, call.kind, origin.inside
-        task = None if self.in_threads else asyncio.current_task()
+        task = None if self._run.in_threads else asyncio.current_task()
         caller = origin.thread or (branches.root if branches.is_sequential else branches.of(task))
         scope = scope_mark(inside) if inside and kind is not _WAIT else ""
         is_answer = bool(self._answers.unanswered) and (
@@ -117,14 +181,20 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 "" if kind is _WAIT else inside, caller, branches.events, origin.handling
             )
         )
-        role = LATE if self._has_result else ANSWER if is_answer else ""
+        role = LATE if self.parking.has_result else ANSWER if is_answer else ""
         state = call.data.digest if kind is _EFFECT else call.node
         hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
-        if call.node and (reason := self._nodes.objection(call, slot)) and not self.is_kept(reason):
-            self._halt(Change(reason))
-            raise self.suspension()
-        visit = Visit(call, slot, origin, caller, task, scope, self._last_observed.get(scope))
+        if (
+            call.node
+            and (reason := self._nodes.objection(call, slot))
+            and not self.parking.is_kept(reason)
+        ):
+            self.parking.halt(Change(reason))
+            raise self._run.suspension()
+        visit = Visit(
+            call, slot, origin, caller, task, scope, self.failures.last_observed.get(scope)
+        )
         if (data := call.data) is not None and (data.images or OWNER in data.values):
             if branches.is_sequential:
                 self._sharing.clear()
@@ -145,16 +215,17 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         visit.data = data if call.data is not None and call.data.values else ""
         if slot in past.repeats:
             self._repeating.setdefault(visit.caller, past.repeats[slot])
+            self.parking.is_retry = True
         if self._repeating:
             lineage = (self._repeating.get(one, 0) for one in visit.caller.lineage())
             visit.repeats = next(filter(None, lineage), 0)
         plain_id = id_of(slot.address, 0)
         self.gate.enter(visit, *[plain_id] * call.named)
-        is_equal = call.kind is not Kind.EFFECT or not self._effect_keys.other_entry(call)
+        is_equal = call.kind is not Kind.EFFECT or not self.failures.effect_keys.other_entry(call)
         if visit.record is None and call.named and is_equal and self.history.outcome(slot):
             self.gate.leave(visit)  # it shares the outcome of an earlier call, and has no record
             visit.judge = None
-        left = self.held.claim.handover
+        left = self._run.held.claim.handover
         if call.kind is Kind.WAIT and left is not None and left.wait_key == visit.slot.key:
             visit.slot.deadline_ms = left.wait_deadline_ms or visit.slot.deadline_ms
 
@@ -176,11 +247,11 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
 
     def must_admit(self, visit: Visit) -> bool:
         is_effect = visit.call.kind is _EFFECT
-        if self.change or visit.unstable or (is_effect and self._objection_to(visit)):
+        if self.parking.change or visit.unstable or (is_effect and self._objection_to(visit)):
             return True
         if visit.judge is None:
             return False
-        with self._lock:
+        with self._run.lock:
             return visit.slot.cancelled or not self.gate.is_open_for(visit)
 
     async def admit(self, visit: Visit) -> None:
@@ -188,17 +259,17 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         if visit.judge is not None:
             await self._hold(visit)
             self._visits[visit.slot] = self._visits.pop(first_slot)
-        self.check()
+        self._run.check()
         if visit.slot.cancelled:
-            self.order.when_quiet(functools.partial(self._fire_timeouts, visit))
+            self._run.order.when_quiet(functools.partial(self.failures.fire_timeouts, visit))
             await self.gate.wait(visit)
-            raise self.left_behind()
+            raise self._run.left_behind()
         if visit.call.kind is Kind.EFFECT and (reason := self._objection_to(visit)):
-            self.note_change(reason)
-        if self.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
-            await self.park(visit.origin)
+            self.parking.note_change(reason)
+        if self.parking.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
+            await self._run.park(visit.origin)
         if visit.unstable and visit.record is None:
-            self._reject_unstable(visit)
+            self.checks.reject_unstable(visit)
 
     async def _hold(self, visit: Visit) -> None:
         """A call keeps its place through the cancellations that it has absorbed before. The handler
@@ -208,13 +279,13 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
                 return await self.gate.hold(visit)
             except asyncio.CancelledError:
                 is_atomic = visit.call.perform and visit.record and not visit.slot.failure
-                if not (self.is_recording and (is_atomic or visit.slot.absorbs)):
+                if not (self._run.is_recording and (is_atomic or visit.slot.absorbs)):
                     raise
                 visit.slot.absorbs = max(0, visit.slot.absorbs - 1)
 
     def _objection_to(self, visit: Visit) -> str:
-        reason = "" if visit.record else self._effect_keys.objection(visit.call)
-        return "" if self.is_kept(reason) else reason
+        reason = "" if visit.record else self.failures.effect_keys.objection(visit.call)
+        return "" if self.parking.is_kept(reason) else reason
 
     def items_before(self, call: Call, slot: Slot, *, is_command: bool) -> list[JournalWrite]:
         items, outer = [], self._visits[slot].origin.scope
@@ -222,7 +293,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         if outer is not None and not outer.slot.address.named and outer.slot not in enclosing:
             enclosing[outer.slot] = 0
             items.append(self.gate.remark(Remark.ENCLOSES, outer.slot.address.key()))
-        entry = self._effect_keys.other_entry(call) if call.kind is _EFFECT else None
+        entry = self.failures.effect_keys.other_entry(call) if call.kind is _EFFECT else None
         if entry is not None and entry.state is JournalState.EFFECT_NOT_DONE and not slot.failure:
             marks = [call.identity, hints_text(slot.address.hints)]
             items.append(self.gate.remark(Remark.BEGUN, marks))
@@ -235,36 +306,48 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
         return True
 
     def leave(self, call: Call, slot: Slot, commits: bool) -> None:
-        is_threaded = self.branches.has_other_threads and threading.get_ident() != self._thread
+        is_threaded = (
+            self.branches.has_other_threads and threading.get_ident() != self._run.loop_thread
+        )
         (visit := self._visits[slot]).has_value = True
         if is_threaded and visit.is_replayed:
             time.sleep(_REACTION_S)
         if call.kind is _EFFECT:
-            self._effect_keys.ended(call, None)
+            self.failures.effect_keys.ended(call, None)
             if slot.key != call.identity and (found := self.history.outcome(slot)):
                 self.history.outcomes[Kind.EFFECT, call.identity] = found  # an operator has kept it
         if self._answers.unanswered:
-            with self._lock:
+            with self._run.lock:
                 self._answers.leave(slot.scope)
 
-    def _close(self, visit: Visit) -> None:
+    def close(self, visit: Visit) -> None:
         if visit.unstable is not None:
             self._sharing.call_ended(self._visits.values())
         self._visits.pop(visit.slot, None)
-        if not (visit.has_value or visit.origin.scope is None or self.is_recording):
-            self._cut_short.add(visit.origin.scope.slot)
+        if not (visit.has_value or visit.origin.scope is None or self._run.is_recording):
+            self.failures.cut_short.add(visit.origin.scope.slot)
         self.branches.events += 1
         is_shared = visit.call.named and visit.slot.address.counts[-1] > 1 and not visit.record
         if not (is_shared or (visit.record and visit.record.standing is Standing.FREE)):
-            self._last_observed[visit.scope] = visit.slot
-        if visit.judge is not None and self.is_recording:
+            self.failures.last_observed[visit.scope] = visit.slot
+        if visit.judge is not None and self._run.is_recording:
             self.gate.leave(visit)
 
     def is_behind(self) -> bool:
         step = current_step()
-        with self._lock:
+        with self._run.lock:
             judge = self.gate.judge_of("" if step is None else scope_mark(step.slot.scope))
             return judge is not None and judge.is_behind
+
+    def before_request(self, request: Any) -> None:
+        reason = check_request(self._run, request, self.application.package)
+        if reason and not self.parking.is_kept(reason):
+            with self._run.lock:
+                judge = self.gate.judge_of("")
+                later = judge and (judge.next or judge.awaited())
+            if isinstance(later, Stored):
+                self.parking.halt(Change(reason, later))
+                raise self._run.suspension()
 
     def unbind_step(self, current_node: CurrentNode) -> None:
         """Let the calls inside the running step be skipped, because a framework resumes there at a
@@ -276,7 +359,7 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
 
     def read_directly(self, key: str) -> None:
         """Note that an adapter takes a recorded outcome from the journal, without a call."""
-        with self._lock:
+        with self._run.lock:
             for scope, records in self.gate.past.records.items():
                 for record in records:
                     is_meant = record.slot.key == key or record.name == f"{Kind.STEP} {key}"
@@ -286,15 +369,15 @@ class StrictRun(MistakeRules, FailureRules, ParkingRules, ThreadRules):
     def returned(self, slot: Slot) -> None:
         """The outcome of a step is a result, so it needs all records inside the step. It does not
         count if the step has caught the exception with which the run was ending."""
-        if slot in self._cut_short:
-            raise self.suspension() if self.is_suspended else self.left_behind()
+        if slot in self.failures.cut_short:
+            raise self._run.suspension() if self._run.is_suspended else self._run.left_behind()
         if self.gate.past.records:
-            with self._lock:
+            with self._run.lock:
                 judge = self.gate.judge_of(scope_mark(slot.scope))
                 record = None if judge is None else next(judge.unreached(), None)
                 if judge is not None and record is not None:
-                    self.differs(judge.difference(record))
-                    raise self.suspension()
+                    self.parking.differs(judge.difference(record))
+                    raise self._run.suspension()
 
 
 @functools.lru_cache(1_024)

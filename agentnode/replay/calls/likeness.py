@@ -11,11 +11,11 @@ from types import FunctionType, MethodType
 from typing import Any, Final
 
 from agentnode.interpreter.functions import code_object
-from agentnode.replay.default.arguments import sampled_text
-from agentnode.replay.default.mutations import IMMUTABLE
 from agentnode.replay.journal.argument_hashes import all_fields, has_fields
+from agentnode.replay.journal.arguments import sampled_text
 from agentnode.replay.journal.functions import captured_values
 from agentnode.replay.journal.marks import SCALARS, digest
+from agentnode.replay.journal.mutations import IMMUTABLE
 
 _MAX_VALUES: Final = 1_000  # that are examined in one search
 _MAX_DEPTH: Final = 3  # of functions that wrap each other

@@ -1,0 +1,32 @@
+"""The mark of a handler's source, by which a journal shows that the code has changed."""
+
+from __future__ import annotations
+
+import inspect
+import linecache
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from agentnode.replay.journal.marks import digest
+
+
+class Source(str):
+    """The mark of the file that defines a handler."""
+
+    parts: tuple[Callable[..., Any], str, str]  # the handler, its version and the file's text
+    program: Any = None  # what the default rules have derived from those
+
+
+def source_mark(function: Callable[..., Any], version: str) -> Source:
+    """Return the source of a handler. Call this when the handler is declared, because a deploy may
+    replace the file later. Bytecode would miss a module's constants."""
+    try:
+        path = inspect.getfile(inspect.unwrap(function))
+        is_cell = function.__module__ == "__main__" and not Path(path).exists()
+        text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
+    except (OSError, TypeError, ValueError):
+        text = ""
+    source = Source(digest(f"{version}\n{text}"))
+    source.parts = function, version, text
+    return source
