@@ -70,7 +70,7 @@ async def openai(script, state, action, *, sequential=False, **options):
 
 
 def task_of(program, **options):
-    """Return an agent and its strict task, whose last replay parks unless it gets the same value."""
+    """Return an agent and its strict task, whose last replay parks if the value differs."""
     app = Agent(strict=True)
 
     @app.task(**options)

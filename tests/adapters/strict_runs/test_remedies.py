@@ -1,6 +1,7 @@
 """Each refusal of an adapter, and then the same program with the message's remedy."""
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 import pytest
@@ -21,7 +22,7 @@ from agentnode import Retry, current_context
 from coord.client import Budget, TaskFailedError
 from coord.integrations.langgraph import CoordSaver, run_graph
 from coord.integrations.openai_agents import CoordSession, run_agent
-from coord.integrations.pydantic_ai import CoordDurability
+from coord.integrations.pydantic_ai import CoordDurability, CoordWorkspace
 from tests.support import tool_agents
 from tests.support.pages import Page
 from tests.support.tool_agents import openai, openai_agent, pydantic, result_of
@@ -112,6 +113,13 @@ async def late_toolset(fixed):
     return (await run).output
 
 
+async def no_workspace(fixed):
+    both = [CoordWorkspace(), CoordDurability()]
+    agent = ai.Agent(tool_agents.PYDANTIC_MODEL, name="coder", capabilities=both)
+    async with current_context().workspace() if fixed else nullcontext():
+        return (await agent.run("Hi")).output and "tea"
+
+
 async def other_saver(fixed):
     saver = CoordSaver() if fixed else InMemorySaver()
     return await run_graph(current_context(), graph_of(tea, checkpointer=saver), {})
@@ -172,6 +180,7 @@ async def old_checkpoint(fixed):
         (same_name, "give each agent its own name"),
         (opaque_result, "return JSON data, a dataclass"),
         (late_toolset, "constructor"),
+        (no_workspace, "async with ctx.workspace"),
         (other_saver, "checkpointer=CoordSaver"),
         (static_interrupt, r"call interrupt\(\) in the node"),
         (changed_context, "Add that field to the graph's state"),
@@ -180,7 +189,7 @@ async def old_checkpoint(fixed):
         (old_checkpoint, "await graph.aupdate_state in a step"),
     ],
 )
-async def test_the_remedy_works(cluster, program, remedy):
+async def test_the_remedy_works(cluster, disk, program, remedy):
     fixed = False
     with pytest.raises(TaskFailedError, match=remedy):
         await result_of(cluster, lambda: program(fixed), retry=Retry(1))

@@ -309,6 +309,30 @@ async def test_conflicting_calls_work_one_at_a_time(cluster, run):
     assert await result_of(cluster, program) == repr(await program())
 
 
+async def test_calls_in_a_workspace_work_one_at_a_time(cluster, disk):
+    async def program():
+        async with current_context().workspace():
+            await openai("tea cocoa", basket := Basket(), add, sequential=sequential)
+        return basket
+
+    sequential = False
+    with pytest.raises(TaskFailedError, match="run tools one at a time"):
+        await result_of(cluster, program)
+    sequential = True
+    assert await result_of(cluster, program) == repr(Basket(["TEA", "COCOA"], 2))
+
+
+async def test_a_large_change(cluster):
+    async def fill(items, item):
+        items.append(item * 2_000_000)
+
+    async def program():
+        await openai("x", items := [], fill)
+        return len(items[0])
+
+    assert await result_of(cluster, program) == "2000000"
+
+
 @pytest.mark.parametrize("script", ["tea", ""])
 async def test_an_older_worker_gets_only_runs_without_recorded_state(cluster, monkeypatch, script):
     app, work = tool_agents.task_of(lambda: openai(script, Basket(), add))
