@@ -1196,9 +1196,9 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         task_pb2.SubmitRequest(
             header=HEADER,
             tasks=[task_pb2.TaskSpec(queue="q")],
-            parent=task_pb2.Parent(task_id="t1", fencing_token=2, called=True),
+            parent=task_pb2.Parent(task_id="t1", fencing_token=2, called=True, cleanup=True),
         ),
-        SubmitTasks([TaskSpec("q", b"")], parent=Parent("t1", 2, called=True)),
+        SubmitTasks([TaskSpec("q", b"")], parent=Parent("t1", 2, called=True, cleanup=True)),
     ),
     (
         K.START_WORKFLOW,

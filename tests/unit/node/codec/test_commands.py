@@ -89,6 +89,7 @@ def test_numbers_are_for_ever() -> None:
         "SET_QUEUE": 20,
         "DELETE_QUEUE": 21,
         "MATCH_TASKS": 23,
+        "PAUSE_TASK": 24,
         "SET_QUOTA": 22,
         "SET_DISK_QUOTA": 230,
         "RESUME_CLUSTER": 210,
