@@ -69,7 +69,7 @@ class LeaseDirectory:
         base.mkdir(mode=0o700, parents=True, exist_ok=True)
         if base.stat().st_uid not in (os.getuid(), 0) and not os.environ.get(BASE_VARIABLE):
             raise PermissionError(f"{base} belongs to another user")
-        self._unlock = weakref.finalize(self, os.close, self._create(waits))
+        self._unlock = weakref.finalize(self, os.close, _create(self.path, waits=waits))
         self._removing = threading.RLock()
         self.clear(hangs_up=True)
         _owners[self] = os.getpid()
@@ -77,23 +77,12 @@ class LeaseDirectory:
             _swept_s[base] = clock.now_s()
             _in_background(lambda: _sweep(base))
 
-    def _create(self, waits: bool) -> int:
-        while True:  # its holder or a sweep may remove the directory before it is locked
-            is_new = False
-            with contextlib.suppress(FileExistsError):
-                self.path.mkdir(mode=0o700, parents=True)
-                is_new = True
-            with contextlib.suppress(FileNotFoundError):
-                if not is_new and self.path.lstat().st_uid != os.getuid():
-                    raise BlockingIOError(f"{self.path} belongs to another user")
-                return _locked(self.path, waits=waits)
-
     def clear(self, *, hangs_up: bool, now: bool = False) -> None:
         """Empty the directory immediately, so that a step that is still running finds no files
         rather than some of them. Unless `now`, they are deleted in the background."""
         with self._removing, contextlib.suppress(OSError):  # a later sweep tries again
             if self._unlock.alive and (trash := contextvars.Context().run(_empty, self.path)):
-                delete = partial(_delete, trash, hangs_up=hangs_up)
+                delete = partial(_delete, *trash, hangs_up=hangs_up)
                 delete() if now else _in_background(delete)
 
     def remove(self, *, hangs_up: bool = False, now: bool = False) -> None:
@@ -119,22 +108,42 @@ def rename(source: Path, target: Path) -> None:
         source.rename(target).chmod(mode)
 
 
-def _empty(path: Path) -> Path | None:
-    """Move a directory's content to a neighbour, and return that."""
+def _create(path: Path, *, waits: bool) -> int:
+    """Return a locked descriptor of a directory, which is created if necessary."""
+    while True:  # its holder or a sweep may remove the directory before it is locked
+        is_new = False
+        with contextlib.suppress(FileExistsError):
+            path.mkdir(mode=0o700, parents=True)
+            is_new = True
+        with contextlib.suppress(FileNotFoundError):
+            if not is_new and path.lstat().st_uid != os.getuid():
+                raise BlockingIOError(f"{path} belongs to another user")
+            return _locked(path, waits=waits)
+
+
+def _empty(path: Path) -> tuple[Path, int] | None:
+    """Move a directory's content to a neighbour. Return that with its locked descriptor, without
+    which a sweep could take it away halfway through."""
     if not (names := os.listdir(path)):
         return None
-    trash = Path(neighbour_of(path))
-    for name in names:
-        trash.mkdir(mode=0o700, exist_ok=True)
-        rename(path / name, trash / name)
-    return trash
+    descriptor = _create(trash := Path(neighbour_of(path)), waits=True)
+    try:
+        for name in names:
+            rename(path / name, trash / name)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return trash, descriptor
 
 
-def _delete(path: Path, *, hangs_up: bool) -> None:
-    if hangs_up:
-        hang_up(str(path))
-    with contextlib.suppress(OSError):
-        remove_tree(path)
+def _delete(path: Path, descriptor: int, *, hangs_up: bool) -> None:
+    try:
+        if hangs_up:
+            hang_up(str(path))
+        with contextlib.suppress(OSError):
+            remove_tree(path)
+    finally:
+        os.close(descriptor)
 
 
 def temporary_directory() -> LeaseDirectory:
@@ -165,7 +174,7 @@ def _sweep(base: Path) -> None:
                 descriptor = _locked(path, waits=False)
                 try:  # a run may be waiting for the path, so this frees it first
                     trash = path.rename(neighbour_of(path))
-                    _delete(trash, hangs_up=True)
+                    _delete(trash, os.dup(descriptor), hangs_up=True)
                 finally:
                     os.close(descriptor)
 

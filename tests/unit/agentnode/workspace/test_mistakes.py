@@ -7,13 +7,14 @@ import os
 import shutil
 import sqlite3
 import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from agentnode import Context
 from agentnode.replay.journal.lease_paths import MARK, base_directory
-from agentnode.workspace.disk import LeaseDirectory, remove_own
+from agentnode.workspace.disk import LeaseDirectory, remove_leftovers, remove_own
 from coord.client import CoordError
 from coord.client.files.stored import TaskBlobs
 from tests.support.cross_products import sampled
@@ -205,8 +206,28 @@ async def test_a_new_worker_removes_only_the_directories_of_dead_ones(fleet, dis
     assert set(disk.iterdir()) == {live.path, disk / "other"}
 
 
+def wait_for_cleanups():
+    for thread in threading.enumerate():
+        if thread.name == "workspace-cleanup":
+            thread.join()
+
+
+def test_a_sweep_does_not_disturb_the_emptying_of_a_directory(disk, monkeypatch):
+    def rename_after_a_sweep(source, target):
+        remove_leftovers()
+        wait_for_cleanups()
+        source.rename(target)
+
+    directory = LeaseDirectory(new_lease_path(1))
+    (directory.path / "files").mkdir()
+    monkeypatch.setattr("agentnode.workspace.disk.rename", rename_after_a_sweep)
+    directory.clear(hangs_up=False, now=True)
+    assert list(disk.rglob("*")) == [directory.path]
+
+
 def test_a_process_that_exits_removes_its_directories_but_not_its_parents(disk, monkeypatch):
     inherited = LeaseDirectory(new_lease_path(1))
+    wait_for_cleanups()  # the first directory starts a sweep
     monkeypatch.setattr(os, "getpid", lambda: -1)
     in_use = LeaseDirectory(new_lease_path(2))
     os.makedirs(in_use.path / "files" / "dir")
