@@ -164,3 +164,10 @@ def test_a_row_that_cannot_be_compared_is_found(row: str) -> None:
 def test_a_long_page_is_found() -> None:
     assert is_short("word " * MAX_WORDS)
     assert not is_short("word " * (MAX_WORDS + 1))
+
+
+def test_the_page_on_replay_names_only_files_that_exist():
+    page = (ROOT / "docs/internals/replay.md").read_text(encoding="utf-8")
+    paths, replay = re.findall(r"`([\w/]+(?:\.py|/))`", page), ROOT / "agentnode/replay"
+    assert len(paths) > 30
+    assert not [one for one in paths if not ((ROOT / one).exists() or (replay / one).exists())]
