@@ -7,7 +7,10 @@ the sentinels: one in its own process group, and one outside. Each echoes what i
 with a pending fatal signal cannot do that, so an echo proves that the signal had not been sent yet.
 
 The outer sentinel is the parent of the inner one. So every child that the worker has in its own
-group belongs to the application, and a worker without any never has to wait for an echo."""
+group belongs to the application, and a worker without any never has to wait for an echo.
+
+The inner sentinel leaves the worker's group before it ends. Otherwise its exit could orphan that
+group, and if any member is stopped, the kernel would then send SIGHUP and SIGCONT to all."""
 
 from __future__ import annotations
 
@@ -40,6 +43,10 @@ try:
     while os.write(own, b".") and os.read(own, 1):
         pass
 finally:
+    try:
+        os.setpgid(child, child)
+    except OSError:
+        pass
     if child:
         os.kill(child, _signal.SIGKILL)
         os.waitpid(child, 0)
