@@ -6,7 +6,7 @@ import sys
 import pytest
 
 SERVICE = """
-import os, signal, subprocess
+import os, psutil, signal, subprocess
 from agentnode.runners.sentinels import _Sentinels
 
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
@@ -17,13 +17,13 @@ with subprocess.Popen(["sleep", "60"]) as stopped:
         stopped.send_signal(signal.SIGSTOP)
         os.waitpid(stopped.pid, os.WUNTRACED)
         sentinels.stop()
+        print(psutil.Process(stopped.pid).status())
     finally:
         stopped.kill()
-print(list(signal.sigpending()))
 """
 
 
 @pytest.mark.slow
-def test_their_exit_sends_no_hangup_to_a_group_with_a_stopped_process():
+def test_their_exit_leaves_a_stopped_process_of_the_group_stopped():
     command = [sys.executable, "-c", SERVICE]
-    assert subprocess.check_output(command, text=True, start_new_session=True) == "[]\n"
+    assert subprocess.check_output(command, text=True, start_new_session=True) == "stopped\n"
