@@ -98,6 +98,7 @@ class ExecRunner:
         self._dialogue = dialogue
         self._roles = tuple(roles)
         self._types = tuple(types)
+        self._rules = rule_set(strict=False)
         self._version = version
         self._kill_after_s = to_ms(kill_after_ms) / 1000
 
@@ -115,7 +116,7 @@ class ExecRunner:
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         held.unsignalled = sentinels.watch(apart=True)
-        run = Run(held, services, rule_set(strict=False))
+        run = Run(held, services, self._rules)
         return await run.finish(await self._run(run, held, services))
 
     async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:

@@ -51,7 +51,9 @@ class DefaultRules(Rules):
     failures: DefaultFailures
 
     def __init__(self, run: Run, source: str) -> None:
-        run = weakref.proxy(run)  # without a cycle, a finished run is freed immediately
+        # This lets reference counting free a simple run. `is` cannot compare a proxy, so use
+        # `held`.
+        run = weakref.proxy(run)
         self._run: Run = run
         source = source if run.held.claim.feature_level >= WAITS_LEVEL else ""
         self.branches = HintedBranches(describer := Describer())

@@ -1,4 +1,4 @@
-"""The interface of a rule set: every decision in which the strict and the default rules differ.
+"""The interface of a rule set: the decisions in which the strict and the default rules differ.
 
 A run has one `Rules` object, which `agentnode.replay.choosing` selects. Plain methods work in any
 thread, and coroutines belong to the event loop."""

@@ -34,7 +34,7 @@ from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Standing
 from agentnode.replay.strict.model_requests import check_request
 from agentnode.replay.strict.nodes import CurrentNode, Nodes
-from agentnode.replay.strict.parking import Change
+from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import (
     ANSWER,
     LATE,
@@ -46,8 +46,8 @@ from agentnode.replay.strict.records import (
     name_and_data,
 )
 from agentnode.replay.strict.revoking import Revocations
+from agentnode.replay.strict.rules.checks import StrictChecks
 from agentnode.replay.strict.rules.failures import StrictFailures
-from agentnode.replay.strict.rules.mistakes import Mistakes
 from agentnode.replay.strict.rules.parking import StrictParking
 from agentnode.replay.strict.rules.threads import ThreadChecks
 from agentnode.replay.strict.sharing import Sharing
@@ -65,7 +65,7 @@ class StrictRules(Rules):
     branches: NumberedBranches
     parking: StrictParking
     failures: StrictFailures
-    checks: Mistakes
+    checks: StrictChecks
 
     def __init__(self, run: Run, source: str, handler: object) -> None:
         self._run, self.source, self.application = run, str(source), Application(handler)
@@ -76,7 +76,7 @@ class StrictRules(Rules):
         self.parking = StrictParking(run, branches, Past((), history, None, self.source), answers)
         self.gate = self.parking.gate
         self.failures = StrictFailures(run, branches, self.parking, answers, self._visits)
-        self.checks = Mistakes(run, self.application, self._visits)
+        self.checks = StrictChecks(run, self.application, self._visits)
         self._threads = ThreadChecks(run, self.application, self.parking, self.checks)
         self._identities = Identities(self.application, history, self.checks.reject)
         self._counts = Counts(history)

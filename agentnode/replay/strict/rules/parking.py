@@ -13,12 +13,12 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
 from agentnode.replay.execution.rules import Parking
 from agentnode.replay.execution.run import Run
-from agentnode.replay.strict import parking
+from agentnode.replay.strict import reasons
 from agentnode.replay.strict.answers import Answers
 from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.gate import Gate
 from agentnode.replay.strict.judge import Difference, Record
-from agentnode.replay.strict.parking import Change
+from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import Past, Remark, Stored, is_follow_up
 from agentnode.replay.strict.revoking import Revocations
 from coord.client.journal_types import PARKED_KEY
@@ -67,7 +67,7 @@ class StrictParking(Parking):
         self.change = self.change or Change(reason, first)
 
     def differs(self, difference: Difference) -> None:
-        self.halt(parking.change_of(self._run, difference, is_retry=self.is_retry))
+        self.halt(reasons.change_of(self._run, difference, is_retry=self.is_retry))
 
     def stalls(self, record: Record) -> None:
         assert isinstance(record, Stored)
@@ -120,7 +120,7 @@ class StrictParking(Parking):
                 return
 
     def note_of(self) -> dict[str, Any] | None:
-        return self.change and parking.note_of(self.change, self.gate.past, self._run.source)
+        return self.change and reasons.note_of(self.change, self.gate.past, self._run.source)
 
     def _revocation(self) -> list[object] | None:
         """A replayed failure would hide a difference inside its step, and cannot take back the

@@ -31,7 +31,7 @@ _VARIES: Final = (
 _CHECKPOINT: Final = "a checkpoint"
 
 
-class Mistakes(Checks):
+class StrictChecks(Checks):
     are_fatal = True
 
     def __init__(self, run: Run, application: Application, visits: Mapping[Slot, Visit]) -> None:
