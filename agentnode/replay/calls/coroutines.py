@@ -196,7 +196,7 @@ class DurableCall:
         self._turn.finish()
         if self._files is not None:
             self._files.end()
-        self._run.end(self._call, visit)
+        self._run.end(self._call, self._origin, visit)
 
     @property
     def _outer_timeouts(self) -> dict[str, Timer]:

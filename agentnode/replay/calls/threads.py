@@ -98,7 +98,7 @@ class BlockingCall:
             if self._files is not None:
                 with contextlib.suppress(RuntimeError):  # the worker has ended
                     run.services.loop.call_soon_threadsafe(self._files.end)
-            run.end(call, visit)
+            run.end(call, self._origin, visit)
         run.observe(call, self._origin, outcome)
         return value
 

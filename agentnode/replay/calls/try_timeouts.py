@@ -34,13 +34,15 @@ class TryTimeout:
         self._timer = task.get_loop().call_later(self._timeout_ms / 1_000, self._cancel)
 
     def _cancel(self) -> None:
-        if self._scope.time_out(self._timeout_ms):
+        if left_s := self._scope.time_out_if_due(self._timeout_ms):
+            self._timer = self._task.get_loop().call_later(left_s, self._cancel)
+        else:
             self._task.cancel()
 
     def __exit__(self, kind: object, *_: object) -> None:
         self._timer.cancel()
         is_only_cause = self._scope.timed_out_ms and self._task.uncancel() <= self._cancels
-        if is_only_cause and kind is asyncio.CancelledError:
+        if is_only_cause and kind in (asyncio.CancelledError, None):  # a result may be partial
             self._scope.check_timeout()
 
     def call(self, function: Callable[[], Any], on_loop: Callable[[Any], Any]) -> Any:
@@ -63,10 +65,13 @@ class TryTimeout:
 
     async def _supervise(self, work: Callable[[], None], context: Context) -> None:
         thread = context.run(asyncio.get_running_loop().run_in_executor, LimitedExecutor(1), work)
-        await asyncio.wait([thread], timeout=self._timeout_ms / 1_000)
-        if thread.done() or not self._scope.time_out(self._timeout_ms):
-            await thread
-            return
+        left_s = self._timeout_ms / 1_000
+        while left_s:
+            await asyncio.wait([thread], timeout=left_s)
+            if thread.done():
+                await thread
+                return
+            left_s = self._scope.time_out_if_due(self._timeout_ms)
         thread.cancel()
         assert self._work is not None
         commands = [one for one in [*self._work.jobs] if isinstance(one, Command)]

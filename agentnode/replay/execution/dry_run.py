@@ -152,9 +152,9 @@ class DryRun(Run, ABC):
             self.damage = error
             self.break_with(error)
 
-    def end(self, call: Call, visit: Visit | None) -> None:
+    def end(self, call: Call, origin: Origin, visit: Visit | None) -> None:
         """A preview stops after the last outcome, since no worker may have run what follows it."""
-        super().end(call, visit)
+        super().end(call, origin, visit)
         is_last = self._previews and self.replayed_to == self._last_position
         if not is_last or self._recording.state == "suspended" or not self.is_recording:
             return

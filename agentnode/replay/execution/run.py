@@ -377,13 +377,13 @@ class Run:
             self.session_grants.check_call(self, call, origin)
         if self.before_call is not None:
             self.before_call()
-        if origin.scope is not None:
-            origin.scope.note_nested_call()
         is_ambiguous = call.named or (self.in_threads and not self.rules.replays_in_order)
         is_exclusive = call.kind is not Kind.WAIT and is_ambiguous
         with self.lock:
             if is_exclusive:
                 self.calls.check_free(call)
+            if origin.scope is not None:
+                origin.scope.note_nested_call()
             found = self.rules.count(call, origin)
             self.calls.add(call, is_exclusive)
         if call.kind is not Kind.WAIT:
@@ -402,8 +402,10 @@ class Run:
         if self.replayed_to < position <= self.journal.inherited:
             self.replayed_to = position
 
-    def end(self, call: Call, visit: Visit | None) -> None:
+    def end(self, call: Call, origin: Origin, visit: Visit | None) -> None:
         """Close a call."""
+        if origin.scope is not None:
+            origin.scope.end_nested_call()
         with self.lock:
             if visit is not None:
                 self.rules.close(visit)

@@ -55,9 +55,11 @@ class Scope:
         "has_read_key",
         "is_discarded",
         "is_paid",
+        "open_calls",
         "outer",
         "owner",
         "requests",
+        "resumed_s",
         "running",
         "slot",
         "timed_from_s",
@@ -83,6 +85,8 @@ class Scope:
         self.running = False
         self.timed_out_ms: float = 0  # the timeout of this try, once it has expired
         self.timed_from_s = clock.now_s()  # its start, or the end of its last model call
+        self.resumed_s = self.timed_from_s  # its start, or the end of its last durable call
+        self.open_calls = 0  # its durable calls that have not ended
 
     def note_payment(self) -> None:
         """Note that this step, and those around it, have recorded a model call or a charge."""
@@ -94,14 +98,21 @@ class Scope:
         """Note that the function makes a durable call. Raises TimeoutError if it is too late."""
         with _timing_out:
             self.check_timeout()
-            self.has_nested = True
+            self.has_nested, self.open_calls = True, self.open_calls + 1
 
-    def time_out(self, timeout_ms: float) -> bool:
-        """Mark this try as timed out. Return False instead if it has made a durable call, because
-        it could not be retried, and its inner steps have timeouts of their own."""
+    def end_nested_call(self) -> None:
         with _timing_out:
-            self.timed_out_ms = 0 if self.has_nested else timeout_ms
-            return not self.has_nested
+            self.resumed_s, self.open_calls = clock.now_s(), self.open_calls - 1
+
+    def time_out_if_due(self, timeout_ms: float) -> float:
+        """Mark this try as timed out and return 0, or else return the seconds until the next check.
+        The time restarts after each durable call, because inner steps have their own timeouts."""
+        with _timing_out:
+            left_s = timeout_ms / 1_000 - (0 if self.open_calls else clock.now_s() - self.resumed_s)
+            if self.has_nested and left_s > 0:
+                return max(left_s, 0.001)
+            self.timed_out_ms = timeout_ms
+            return 0
 
     def check_timeout(self) -> None:
         """Raise TimeoutError if this try has timed out."""

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import threading
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 
 import psutil
@@ -85,7 +85,7 @@ async def test_a_timeout_of_the_handler_ends_all_tries(cluster, agent, outer_s):
     assert (await (await work.submit(outer_s)).result(), len(outside.log)) == ("gave up", 1)
 
 
-async def test_only_the_innermost_steps_are_limited(cluster, agent):
+async def test_inner_steps_do_not_count_toward_the_timeout_of_their_caller(cluster, agent):
     async def converse() -> list[str]:
         return [await current_context().step(ask, 1) for _ in range(2)]
 
@@ -96,6 +96,50 @@ async def test_only_the_innermost_steps_are_limited(cluster, agent):
 
     cluster.work(agent)
     assert (await (await work.submit()).result(), len(outside.log)) == (["answer"] * 2, 3)
+
+
+async def hang_after_a_call() -> str:
+    await current_context().step(ask, 0)
+    await asyncio.sleep(29)
+    outside.log.append("in time")
+    await asyncio.sleep(2)
+    return "late"
+
+
+async def swallow_the_cancellation() -> str:
+    with suppress(asyncio.CancelledError):
+        await ask(2)
+    return "partial"
+
+
+@pytest.mark.parametrize("step", [hang_after_a_call, swallow_the_cancellation])
+async def test_a_step_does_not_escape_its_timeout(cluster, agent, step):
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> str:
+        try:
+            with ctx.retrying(TWICE, timeout_ms=30_000):
+                return await ctx.step(step)
+        except TimeoutError:
+            await ctx.sleep(60_000)
+            return "timed out"
+
+    cluster.work(agent)
+    assert (await (await work.submit()).result(), len(outside.log)) == ("timed out", 2)
+
+
+async def test_a_thread_times_out_after_a_durable_call(cluster, agent, hung_threads):
+    def hang() -> None:
+        current_context().now()
+        outside.hang()
+
+    @agent.task(retry=Retry(1))
+    def work(ctx: TaskContext) -> str:
+        with pytest.raises(TimeoutError) as caught, ctx.retrying(TWICE, timeout_ms=900):
+            ctx.step(hang)
+        return caught.value.__notes__[0]
+
+    cluster.work(agent)
+    assert "did not try this step again" in await (await work.submit()).result()
 
 
 @pytest.mark.parametrize("value", [0, -1, "30", True, float("nan")])
