@@ -21,7 +21,6 @@ from coord.client.paging import Pager
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.congestion import are_slow_steps
 from coord.client.transport.errors import StaleFencingTokenError
 from coord.client.transport.preconditions import journal_precondition
 from coord.client.transport.retry import Deadline
@@ -54,8 +53,6 @@ class Journal:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
         self._writes: Batcher[pb.JournalItem, JournalResult] = Batcher(self._send)
-        # The leader may hold these back, so other writes do not queue behind them.
-        self._slow_steps: Batcher[pb.JournalItem, JournalResult] = Batcher(self._send)
 
     async def record(
         self,
@@ -175,9 +172,7 @@ class Journal:
         if size > MAX_INLINE_BYTES:
             size = await self._upload_outcomes(messages, timeout_ms)
         deadline = self._core.deadline(timeout_ms)
-        is_slow = items and items[-1].duration_ms and are_slow_steps(messages)
-        writes = self._slow_steps if is_slow else self._writes
-        results = list(await writes.ask(messages, size, deadline, journal_precondition.get()))
+        results = list(await self._writes.ask(messages, size, deadline, journal_precondition.get()))
         for at, (known, _) in enumerate(results):
             if known is not None and (
                 len(known.outcome) < known.outcome_bytes or is_pointer(known.outcome)
@@ -215,7 +210,6 @@ class Journal:
 
     async def _close(self) -> None:
         await self._writes.close()
-        await self._slow_steps.close()
 
 
 def call_message(call: JournalCall | None) -> pb.JournalCall | None:

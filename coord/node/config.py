@@ -287,9 +287,7 @@ class ServerConfig(BaseSettings):
         250,
         0,
         5_000,
-        "How long keep-alives and lease renewals are delayed so that they can share a log entry."
-        " It also caps the delay of slow steps and tasks, which is 2% of their duration and at"
-        " most 20 ms.",
+        "How long keep-alives and lease renewals are delayed so that they can share a log entry.",
     )
     shutdown_grace_ms: int = _milliseconds(
         5_000, 0, 600_000, "How long calls in flight may take to finish when the node shuts down."

@@ -516,7 +516,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.JournalEntry.outcome": "Omitted if it was not requested, or would make the message too large.",
     "coord.v1.JournalEntry.signal": "The name of the related signal, if any.",
     "coord.v1.JournalItem.charges": "What has been spent under the lease so far; see Scheduling.Charge.",
-    "coord.v1.JournalItem.duration_ms": "How long the call ran. Only an entry with an input keeps it. If all items are steps, a busy leader may delay the request by 2% of the shortest, up to 20 ms, so that it shares a log entry.",
+    "coord.v1.JournalItem.duration_ms": "How long the call ran. Only an entry with an input keeps it.",
     "coord.v1.JournalItem.fencing_token": "Recording a step or beginning an effect requires the current lease. Ending an effect requires the token that began it, even if that lease has been lost.",
     "coord.v1.JournalItem.input": "The arguments of a step, or of an effect that begins. If there is no space for them, the entry gets a single zero byte instead, and is returned as `known` when the step or effect ends.",
     "coord.v1.JournalItem.marks": "Up to 1,024 bytes that describe the call, such as whether it was paid for, in the SDK's encoding. They are stored when the entry is created, and ignored below feature level 10.",

@@ -3,8 +3,7 @@
 Requests accumulate while earlier entries are in flight. As soon as the pipeline has room,
 everything that waits becomes one entry. A single request is proposed at once, a flood is proposed
 in large entries, and no timer is involved. The exceptions are requests that may be held back
-(heartbeats, keep-alives, and the outcomes of slow steps and tasks): they go with the next entry, or
-when their hold time ends.
+(heartbeats and keep-alives): they go with the next entry, or when their hold time ends.
 
 Renewals of leases and sessions have their own queue and go first. If they waited behind other work,
 overload would expire leases, and the repeated tasks would add to it. While other requests wait,
@@ -188,7 +187,6 @@ class Proposer(Generic[OutcomeT]):
         self._is_work_due = False  # the next request did not fit behind the last entry's renewals
         self._in_flight = 0
         self.proposed = 0  # entries so far
-        self._last_proposed_at = float("-inf")
         self._last_applied = 0  # counted like `proposed`
         self._empty_wanted = False
         self._flush_scheduled = False
@@ -216,18 +214,6 @@ class Proposer(Generic[OutcomeT]):
         If so, the applied state has every write that any leader had committed by then, because
         those precede the entry in the log. A read that arrived then needs no read barrier."""
         return self._last_applied > proposed
-
-    def is_busy(self, hold_ms: int) -> bool:
-        """Return whether entries are so frequent that another request is likely to join one that is
-        held back for `hold_ms`."""
-        return self._scheduler.time() - self._last_proposed_at < 2 * hold_ms / 1000
-
-    @property
-    def held_entry_due_ms(self) -> float:
-        """The time until the requests that are held back go into an entry; infinite without any."""
-        if self._hold_timer is None:
-            return float("inf")
-        return (self._hold_due - self._scheduler.time()) * 1000
 
     def submit(
         self,
@@ -278,7 +264,7 @@ class Proposer(Generic[OutcomeT]):
             self._schedule_held(hold_ms)
         else:
             if self._held:
-                self._take_held()  # first, because a claim may be meant to follow a completion
+                self._take_held()  # first, so that requests keep their order
             lane.queue.append(pending)
             self._schedule_flush()
             pending.queued_at = self._flush_wanted_at
@@ -439,7 +425,6 @@ class Proposer(Generic[OutcomeT]):
         self._clock.start()  # continues if it stood still
         self._in_flight += 1
         self.proposed += 1
-        self._last_proposed_at = self._scheduler.time()
         outcome.add_done_callback(partial(self._on_outcome, self.proposed, requests))
         return True
 

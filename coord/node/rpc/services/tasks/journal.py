@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coord.common.step_delay import allowed_delay_ms
 from coord.core.base.access import RIGHTS_LEVEL, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
@@ -54,18 +53,11 @@ class JournalService:
             await self._refuse_foreign_effects(call, command)
         if any(item.input for item in command.items):
             self._drop_inputs_without_space(call, command)
-        hold_ms = self._hold_for(command)
-        reply = accepted(await backend.submit(_KIND, call, command, request_id, hold_ms))
+        reply = accepted(await backend.submit(_KIND, call, command, request_id))
         assert isinstance(reply, JournalWritten)
         if any(item.known for item in reply.items):
             await call.room(MAX_PAGE_BYTES, applied=True)
         return await backend.respond_with_values(call, _KIND, command, reply)
-
-    def _hold_for(self, command: WriteJournal) -> int:
-        """The end of an effect never waits, because a crash would leave its outcome unknown."""
-        durations = (0 if item.state in ENDS else item.duration_ms for item in command.items)
-        allowed_ms = min(self._backend.hold_back_ms, allowed_delay_ms(min(durations, default=0)))
-        return allowed_ms if self._backend.proposer.is_busy(allowed_ms) else 0
 
     def _drop_inputs_without_space(self, call: Call, command: WriteJournal) -> None:
         backend = self._backend

@@ -8,7 +8,6 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from coord.common.step_delay import allowed_delay_ms
 from coord.core.base.access import Spans, Thing
 from coord.core.base.bounds import validate_name
 from coord.core.base.limits import LIMITS
@@ -21,7 +20,7 @@ from coord.core.explain.relatives import relatives_of
 from coord.core.explain.task import explain_task
 from coord.core.tasks import queries
 from coord.core.tasks.commands.claim import claim_size
-from coord.core.tasks.commands.reports import CompleteTasks, HeartbeatTasks
+from coord.core.tasks.commands.reports import HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.queries import queue_step, task_step
 from coord.core.tasks.records import serial_of, task_id_of
@@ -75,7 +74,6 @@ class TaskService:
         yield Method(f"{_PATH}Submit", self.submit, needs=None, writes=True)
         yield Method(f"{_PATH}Claim", self._claiming.claim, needs=None, writes=True)
         yield Method(f"{_PATH}Heartbeat", self.heartbeat, needs=None, writes=True)
-        yield Method(f"{_PATH}Complete", self.complete, needs=None, writes=True)
         yield self._read("Get", self.get, _task_in(pb.GetTaskRequest), MAX_TASK_BYTES)
         yield self._read("Find", self.find, named(pb.FindTaskRequest, "queue"))
         yield Method(f"{_PATH}Wait", self._waits.wait, needs=_WAITS_FOR, relay=self._waits.relay)
@@ -135,26 +133,6 @@ class TaskService:
             elif (row := stopping.get(serial_of(item.task_id))) is not None:
                 shortest = min(shortest, row.until_ms - now_ms)
         return shortest
-
-    async def complete(self, call: Call) -> bytes:
-        """Commit results. Those of slow attempts wait for a log entry that is due soon anyway."""
-        backend, kind = self._backend, TaskKind.COMPLETE_TASKS
-        command, request_id = backend.decode(kind, call)
-        assert isinstance(command, CompleteTasks)
-        hold_ms = self._hold_for(command)
-        reply = accepted(await backend.submit(kind, call, command, request_id, hold_ms))
-        return await backend.respond_with_values(call, kind, command, reply)
-
-    def _hold_for(self, command: CompleteTasks) -> int:
-        backend = self._backend
-        due_ms, now_ms = backend.proposer.held_entry_due_ms, backend.clock.now_ms()
-        hold_ms = backend.hold_back_ms
-        for item in command.items:
-            task = backend.state.tasks.get(serial_of(item.task_id))
-            hold_ms = min(hold_ms, allowed_delay_ms(now_ms - task.since_ms if task else 0))
-            if hold_ms < due_ms:
-                return 0
-        return hold_ms
 
     async def get(self, call: Call) -> bytes:
         """Return one task."""

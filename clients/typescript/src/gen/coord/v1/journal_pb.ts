@@ -209,8 +209,7 @@ export type JournalItem = Message<"coord.v1.JournalItem"> & {
   input: Uint8Array;
 
   /**
-   * How long the call ran. Only an entry with an input keeps it. If all items are steps, a busy
-   * leader may delay the request by 2% of the shortest, up to 20 ms, so that it shares a log entry.
+   * How long the call ran. Only an entry with an input keeps it.
    *
    * @generated from field: uint32 duration_ms = 562;
    */
