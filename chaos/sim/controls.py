@@ -23,6 +23,7 @@ class ControlChecks:
     def __init__(self) -> None:
         self._links: dict[int, Link] = {}
         self._paused: set[int] = set()
+        self._completed: set[int] = set()
         self._started: set[int] = set()  # cleanups
         self._attempts: dict[tuple[int, int], Lease] = {}  # that may be working, by task and token
         self._revision = 0
@@ -30,27 +31,47 @@ class ControlChecks:
     def check(self, state: State, commands: Sequence[Any], *, is_settled: bool) -> list[str]:
         """Return what is wrong after an entry. It `is_settled` if no job is left."""
         self._links.update(state.task_tables.family.links.items())
-        before = set(self._paused)
-        for one in commands:
-            if isinstance(one, PauseTask):
-                (self._paused.discard if one.resume else self._paused.add)(serial_of(one.task_id))
-                before &= self._paused
-        self._paused = {one for one in self._paused if not _has_exited(state, one)}
+        before = self._follow_pauses(state, commands)
         self._follow_attempts(state, commands)
         retried = {serial_of(one.task_id) for one in commands if isinstance(one, RetryTask)}
         wrong = []
         for task in state.tasks.values():
-            line, link = {*self._line(task.serial)}, self._links.get(task.serial)
+            line, link = {*self._pausers(state, task.serial)}, self._links.get(task.serial)
             if task.token > self._revision and line & before & self._paused:
                 wrong.append(f"{task.task_id} was claimed during a pause")
             if link is not None and link.cleanup and task.serial not in self._started:
                 wrong += self._of_cleanup(state, task, link.parent, retried, is_settled)
-            elif is_settled and _is_held(task) and not line & self._paused:
+            elif is_settled and _is_held(task) and self._paused.isdisjoint(self._line(task.serial)):
                 wrong.append(f"{task.task_id} is held without a pause")
             elif link is not None and link.cleanup and not _has_exited(state, link.parent):
                 wrong.append(f"t{link.parent} was retried after its cleanup")
         self._revision = state.revision
         return wrong
+
+    def _follow_pauses(self, state: State, commands: Sequence[Any]) -> set[int]:
+        """Update the paused runs, and return the earlier ones that this entry has not resumed."""
+        before = set(self._paused)
+        for one in [one for one in commands if isinstance(one, PauseTask)]:
+            serial = serial_of(one.task_id)
+            if serial not in state.tasks:
+                continue
+            if one.resume:
+                run = next((at for at in self._pausers(state, serial) if at in self._paused), 0)
+                self._paused.discard(serial if run in state.tasks else run)
+            elif serial not in self._completed:
+                self._paused.add(serial)
+            before &= self._paused
+        self._completed |= {at for at, task in state.tasks.items() if task.state is COMPLETED}
+        self._paused -= {at for at in self._paused - self._completed if _has_exited(state, at)}
+        return before
+
+    def _pausers(self, state: State, serial: int) -> Iterator[int]:
+        """Yield the runs whose pause applies to a task."""
+        yield serial
+        while serial in state.tasks and (link := self._links.get(serial)):
+            serial = link.parent
+            if not link.cleanup:
+                yield serial
 
     def _line(self, serial: int) -> Iterator[int]:
         yield serial

@@ -19,7 +19,9 @@ class ControlMoves(LockMoves):
         tasks = [one for one in state.tasks.values() if one.queue[1] == QUEUE]
         dead = [one for one in tasks if one.state is DEAD and controls.has_cleanups(one.serial)]
         if controls.pauses.size and rng.random() < 0.05:
-            paused = task_id_of(rng.choice([*controls.pauses]))
+            run = rng.choice([*controls.pauses])
+            children = None if run in state.tasks else state.task_tables.family.children.get(run)
+            paused = task_id_of(rng.choice([*children]) if children else run)
             return TaskKind.PAUSE_TASK, pb.PauseTaskRequest(task_id=paused, resume=True)
         if dead and rng.random() < 0.05:
             return TaskKind.CANCEL_TASK, pb.CancelTaskRequest(task_id=rng.choice(dead).task_id)

@@ -17,7 +17,7 @@ from coord.core.domain import CommandSpec
 from coord.core.tasks.commands.shared import SUBMITS, settle_named
 from coord.core.tasks.commands.submit import TaskChanged
 from coord.core.tasks.errors import task_finished, task_not_found
-from coord.core.tasks.holding import holding_pause, set_paused
+from coord.core.tasks.holding import holding_pause, paused_by, set_paused
 from coord.core.tasks.labels import EXIT_LABEL
 from coord.core.tasks.states import READY, TaskState
 from coord.core.tasks.tables import TaskTables
@@ -33,14 +33,17 @@ class PauseTask:
 
 
 def _pause(ctx: Context, tables: ChildTables, command: PauseTask) -> Rejected | TaskChanged:
-    """Ready descendants leave their queues only when a claim reaches them."""
+    """Ready descendants leave their queues only when a claim reaches them. Once a paused run
+    has been purged, resuming any of its descendants ends its pause."""
     tasks, task = tables.tasks, tables.tasks.task_here(ctx, command.task_id)
     if task is None:
         return task_not_found(command.task_id)
     if task.finished and not command.resume:
         return task_finished(task)
-    if command.resume == (task.serial in tables.family.controls.pauses):
-        set_paused(ctx, tasks, task.serial, paused=not command.resume)
+    above = paused_by(tasks, task.serial) if command.resume else 0
+    run = above if above and above not in tasks.tasks else task.serial
+    if command.resume == (run in tables.family.controls.pauses):
+        set_paused(ctx, tasks, run, paused=not command.resume)
         ctx.next_revision()
         if task.serial in tables.family.controls.held.rows:
             _release(ctx, tasks, task.serial)
@@ -66,6 +69,9 @@ PAUSE_TASK: Final = CommandSpec(
 def review(ctx: Context, tables: ChildTables, serial: int) -> None:
     """Do one step for a task or workflow that is due. It stays due if there may be more."""
     tasks, controls = tables.tasks, tables.family.controls
+    is_gone = serial not in tasks.tasks and serial not in tables.family.children
+    if is_gone:
+        set_paused(ctx, tasks, serial, paused=False)
     if serial not in controls.pauses and (held := controls.held.newest(serial)):
         _release(ctx, tasks, held)
         controls.review(serial)
@@ -75,7 +81,7 @@ def review(ctx: Context, tables: ChildTables, serial: int) -> None:
         _start_cleanup(ctx, tasks, cleanup, serial)
         controls.review(serial)
     else:
-        if serial in controls.exits and serial not in tasks.tasks:
+        if is_gone and serial in controls.exits:
             controls.exits.remove(serial)
         if caller := controls.active.rows.get(serial):
             controls.active.discard(serial)

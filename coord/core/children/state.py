@@ -127,7 +127,8 @@ def _check_controls(state: State, tables: ChildTables) -> None:
     for run in controls.held.rows.values():
         invariant(run in controls.pauses or run in controls.due, "a hold has its pause", run)
     for run in controls.pauses:
-        invariant(run in state.tasks, "a pause goes with its task", run)
+        is_needed = run in state.tasks or run in tables.family.children
+        invariant(is_needed or run in controls.due, "a pause goes with its family", run)
     for run in controls.pending.rows.values():
         may_run = run in state.tasks and state.tasks[run].state not in {COMPLETED, CANCELLED}
         invariant(may_run or run in controls.exits, "an end triggers the cleanups", run)

@@ -43,7 +43,7 @@ class Relation:
 
 
 class Controls:
-    """Rows about cleanups can outlive their runs, which may be purged first."""
+    """An exit, and the pause of a completed run, stay until the run's last child is purged."""
 
     __slots__ = ("active", "due", "exits", "held", "pauses", "pending")
 
@@ -79,7 +79,7 @@ class Controls:
     def review(self, serial: int) -> None:
         """Make a task or workflow due, if any row depends on it."""
         matters = serial in self.exits or serial in self.active.rows or self.held.newest(serial)
-        if matters and serial not in self.due:
+        if (matters or serial in self.pauses) and serial not in self.due:
             self.due.insert(serial, True)
 
     @property

@@ -99,8 +99,8 @@ def task_cleaned_up(task: Task) -> Rejected:
 
 def _task_cleaned_up(values: Values) -> str:
     return (
-        f"task {values['task_id']} cannot be retried, because its cleanups (ctx.on_exit) have been"
-        " triggered and release what it was using: submit a new task"
+        f"task {values['task_id']} cannot be retried, because its cleanups (ctx.on_exit) or those"
+        " of a caller have been triggered and release what it was using: submit a new task"
     )
 
 

@@ -141,6 +141,7 @@ class Family:
         siblings.remove(child)
         if not len(siblings):
             self.children.discard(parent)
+            self.controls.review(parent)
         if ctx.level >= _PURGED_LEVEL and ran_at and parent in self._tasks:
             if parent in self.purged:
                 self.purged.replace(parent, max(ran_at, self.purged[parent]))

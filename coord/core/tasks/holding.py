@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.request import EventKind
 from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 
 _MAX_ANCESTORS: Final = 64  # a workflow between two tasks counts as one
@@ -21,11 +22,13 @@ def _owner_of(tables: TaskTables, serial: int, *, or_submitter: bool) -> int:
 
 
 def paused_by(tables: TaskTables, serial: int) -> int:
-    """Return the task itself if it is paused, or else its nearest paused ancestor, or 0."""
-    pauses = tables.family.controls.pauses
+    """Return the task itself if it is paused, or else its nearest paused ancestor, or 0. That
+    ancestor may have been purged. The pause of a run does not apply to its own cleanups."""
+    pauses, is_exempt = tables.family.controls.pauses, False
     for _ in range(_MAX_ANCESTORS + 1 if pauses.size else 0):
-        if not serial or serial in pauses:
+        if not serial or (serial in pauses and not is_exempt):
             return serial
+        is_exempt = tables.family.is_cleanup(serial)
         serial = _owner_of(tables, serial, or_submitter=True)
     return 0
 
@@ -64,6 +67,18 @@ def mark_active(tables: TaskTables, serial: int) -> None:
         controls.active.add(serial, owner)
 
 
+def is_cleaned_up(tables: TaskTables, serial: int) -> bool:
+    """Return whether the cleanups of a task or of a caller may release what a retry would use."""
+    controls = tables.family.controls
+    for _ in range(_MAX_ANCESTORS + 1 if controls.exits.size else 0):
+        if serial in controls.exits:
+            return True
+        if not serial or serial in controls.active.rows or tables.family.is_cleanup(serial):
+            break
+        serial = _owner_of(tables, serial, or_submitter=False)
+    return False
+
+
 def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> None:
     """Record that a task has finished. A dead one `exits` only when it is cancelled or purged."""
     controls = tables.family.controls
@@ -72,7 +87,8 @@ def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> No
     controls.held.discard(task.serial)
     controls.review(task.serial)
     if exits:
-        set_paused(ctx, tables, task.serial, paused=False)
+        if task.state is not COMPLETED or task.serial not in tables.family.children:
+            set_paused(ctx, tables, task.serial, paused=False)
         if controls.has_cleanups(task.serial):  # they precede those of its callers
             mark_active(tables, task.serial)
         controls.exit(task.serial, int(task.state))

@@ -169,7 +169,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         merged_into=merged_into(state.task_tables, task),
         release=task.release,
         stop_error=task.stop_error,
-        paused_by=task_id_of(pause)
+        paused_by=task_id_of(pause if pause in state.tasks else task.serial)
         if pause and (pause == task.serial or not task.finished)
         else "",
     )

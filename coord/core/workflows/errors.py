@@ -241,7 +241,7 @@ _OBSTACLES: Final = {
     Obstacle.COMPENSATED: "compensation has run in {where}",
     Obstacle.HANDLED: "workflow {0!a} has already continued without it",
     Obstacle.PURGED: "a task or child workflow of node {0!a} was purged",
-    Obstacle.CLEANED_UP: "the cleanups (ctx.on_exit) of a task of node {0!a} have been triggered",
+    Obstacle.CLEANED_UP: "cleanups (ctx.on_exit) may have released what node {0!a} was using",
     Obstacle.CUT: "the nodes that the task of {0!a} added while it was stopping were dropped",
     Obstacle.LOOP: "loop {0!a} has reached its max_iterations",
     Obstacle.GUARD: "a guard would stop node {0!a} again",

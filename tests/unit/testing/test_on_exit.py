@@ -164,6 +164,31 @@ async def test_a_retried_parent_fails_if_its_child_has_cleaned_up():
         assert shop.log == ["a cancelled"]
 
 
+@pytest.mark.parametrize("seconds", [0, 700], ids=["kept", "purged"])
+async def test_a_child_is_not_retried_after_the_cleanup_of_its_caller(seconds):
+    async with checked_cluster() as cluster:
+        await Shop().started(cluster, "broken", "start call fail")
+        await cluster.advance(seconds)
+        cleanup, child, grandchild = sorted(
+            await cluster.client.tasks.list("q", [TaskState.DEAD]),
+            key=lambda one: int(one.task_id[1:]),
+        )
+        for task in child, grandchild:
+            with pytest.raises(CoordError, match="those of a caller"):
+                await cluster.client.tasks.retry(task.task_id)
+        await cluster.client.tasks.retry(cleanup.task_id)
+
+
+async def test_a_child_can_be_retried_while_the_cleanup_still_waits_for_its_parent():
+    async with checked_cluster() as cluster:
+        await (shop := Shop()).started(cluster, "a", "start flow wait")
+        (grandchild,) = await cluster.client.tasks.list("q", [TaskState.CLAIMED])
+        await cluster.client.tasks.cancel(grandchild.task_id)
+        await cluster.advance(60)
+        await cluster.client.tasks.retry(grandchild.task_id)
+        assert shop.log == ["work stopped"]
+
+
 async def test_a_workflow_is_not_resumed_after_a_cleanup():
     async with checked_cluster() as cluster:
         cluster.work((shop := Shop()).agent)

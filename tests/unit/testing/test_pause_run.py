@@ -146,6 +146,48 @@ async def test_a_child_stays_paused_when_its_parent_is_resumed():
         await handle.result()
 
 
+@pytest.mark.parametrize("is_purged", [False, True])
+async def test_children_stay_paused_when_the_last_step_of_their_parent_ends(is_purged):
+    agent, run, log = application()
+
+    @agent.task(retention_ms=5_000 if is_purged else 60_000)
+    async def parent(ctx: Context) -> None:
+        for _ in range(2):
+            await ctx.start(run.options(retention_ms=5_000), "steps")
+        await ctx.step(asyncio.sleep, 2)
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle, tasks = await parent.submit(), cluster.client.tasks
+        await cluster.advance(1)
+        await handle.pause()
+        await handle.result()
+        await cluster.advance(20)
+        assert log == ["a", "a"]
+        child, _ = await tasks.list("q", [TaskState.SUSPENDED])
+        assert child.paused_by == (child if is_purged else handle).task_id
+        await tasks.resume(child.paused_by)
+        await cluster.advance(20)
+        assert log == ["a", "a", "b", "b"]
+
+
+async def test_a_run_that_completes_during_its_pause_cleans_up():
+    agent, run, log = application()
+
+    @agent.task(retention_ms=1_000)
+    async def guarded(ctx: Context) -> None:
+        await ctx.on_exit(run.options(retention_ms=1_000), "steps")
+        await ctx.step(asyncio.sleep, 2)
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        handle = await guarded.submit()
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(20)
+        assert log == ["a", "b"]
+
+
 @both_rules
 async def test_a_plain_handler_is_paused_between_two_tries(strict):
     agent, log = Agent(queue="q", strict=strict), Log()

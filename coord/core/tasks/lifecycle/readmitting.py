@@ -11,6 +11,7 @@ from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.hard_budgets import stop_awaiting
 from coord.core.tasks.errors import lost_hedge, task_cleaned_up
+from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.lifecycle.descendants import note_retry
 from coord.core.tasks.lifecycle.hedges import winner_over
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL, OVERLAP, Kind, Origin, applies
@@ -26,7 +27,7 @@ RETRY: Final = Origin(Kind.RETRY)
 
 def check_readmission(tables: TaskTables, task: Task, level: int) -> Rejected | None:
     """Return why a dead or cancelled task cannot be retried now, or None."""
-    if task.serial in tables.family.controls.exits:
+    if is_cleaned_up(tables, task.serial):
         return task_cleaned_up(task)
     refused = (tables.mail.hooks if task.flow is None else tables.flows).check_retry(task)
     if refused is not None or level < LIFECYCLE_LEVEL:

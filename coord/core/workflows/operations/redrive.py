@@ -18,6 +18,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import CommandSpec
 from coord.core.state import State
+from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.errors import Obstacle, node_not_open, not_resumable, workflow_busy
@@ -229,7 +230,7 @@ class Survey:
         for serial in serials:
             task, child = kept_task(tables, serial), kept_child(tables, serial)
             if task is not None:
-                if task.state is not COMPLETED and serial in tables.tasks.family.controls.exits:
+                if task.state is not COMPLETED and is_cleaned_up(tables.tasks, serial):
                     return Obstacle.CLEANED_UP, spec.name
                 self.count += task.state is not COMPLETED
             elif child is None:
