@@ -20,7 +20,7 @@ class Cause(NamedTuple):
     json: dict[str, Any]
 
 
-async def find_cause(client: Client, run: AnyRun | None) -> Cause:
+async def find_cause(client: Client, run: AnyRun | None, reasons: Sequence[str] = ()) -> Cause:
     """Return the first failure of a run, or the descendant that holds it up."""
     if run is not None and has_failed(run):
         failure = await diagnose_failure(client, run)
@@ -34,9 +34,12 @@ async def find_cause(client: Client, run: AnyRun | None) -> Cause:
             )
         if failure.warning:
             advice = f"{failure.warning}:\n{advice}"
+        found = failure.as_json()
+        if "CLEANED_UP" in reasons:
+            advice, found["commands"] = "submit a new task", []
         if failure.commands or isinstance(run, Task):
             facts["what to do"] = Lines(advice)
-        return Cause(facts, {"first_failure": failure.as_json(), "advice": advice})
+        return Cause(facts, {"first_failure": found, "advice": advice})
     if run is None or run.finished or (held := await find_held_descendant(client, run)) is None:
         return Cause({}, {})
     facts = {"held up by": held.summary, "called by": _callers(held.path)}

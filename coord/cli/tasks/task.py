@@ -353,7 +353,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         found, task = await client.tasks.explain(task_id), None
         if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
             task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-        cause = await find_cause(client, task)
+        cause = await find_cause(client, task, found.reasons)
         found = await with_libraries(client, task_id, await with_stall(client, task_id, found))
         retries = await find_retries(client, task_id, found)
         counts_lost = await counts_lost_leases(client, [task] if task else [])

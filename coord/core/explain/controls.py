@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from coord.core.base.sentences import counted
 from coord.core.explain.relatives import Relatives
+from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import Task, task_id_of
-from coord.core.tasks.states import CLAIMED
+from coord.core.tasks.states import CANCELLED, CLAIMED, DEAD
 from coord.core.tasks.tables import TaskTables
 
 
@@ -28,6 +29,8 @@ def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tu
     if count := pending.count(task.serial):
         said = f"it has {counted(count, 'cleanup')} pending {_until(tables, task.serial)}"
         found.append(("CLEANUP_PENDING", said))
+    if task.state in (DEAD, CANCELLED) and is_cleaned_up(tables, task.serial):
+        found.append(("CLEANED_UP", "it cannot be retried, because cleanups have been triggered"))
     for child in relatives.children:
         if child.cleanup and child.state == "dead":
             said = f"its cleanup {child.id} has failed: retry it with `coord task retry {child.id}`"

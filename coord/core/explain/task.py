@@ -66,7 +66,8 @@ class Explanation(NamedTuple):
     lock has had another holder. A task whose code is kept has RELEASE, and PINNED if it
     cannot leave that release. A task whose retry or locks wait for a worker has STOPPING, and
     one whose worker gave up that wait has STOP_ERROR. PAUSED comes first if a task or its ancestor
-    is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED."""
+    is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED.
+    CLEANED_UP means that a retry is refused."""
 
     state: TaskState
     summary: str

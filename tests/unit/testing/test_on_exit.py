@@ -11,6 +11,7 @@ from coord.client import BulkAction, CoordError, TaskFilter, TaskState
 from coord.node.runtime.driver import Driver
 from coord.testing import crash_everywhere
 from tests.support.deployments import checked_cluster
+from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
 both_rules = pytest.mark.parametrize("strict", [False, True])
@@ -187,6 +188,34 @@ async def test_a_child_can_be_retried_while_the_cleanup_still_waits_for_its_pare
         await cluster.advance(60)
         await cluster.client.tasks.retry(grandchild.task_id)
         assert shop.log == ["work stopped"]
+
+
+async def test_explain_suggests_a_retry_only_before_the_cleanup():
+    async with checked_cluster() as cluster:
+        handle = await Shop().started(cluster, "a", "fail")
+        run, command = Shell(cluster.client.endpoints).run, f"coord task explain {handle.task_id}"
+        assert "coord task retry" in await run(command)
+        await handle.cancel()
+        for output in await run(command), await run(f"{command} -o json"):
+            assert "coord task retry" not in output
+            assert "submit a new task" in output
+
+
+async def test_the_delay_of_a_cleanup_counts_from_the_end_of_its_run():
+    shop = Shop(strict=False)
+
+    @shop.agent.task()
+    async def rent(ctx: Context) -> None:
+        await ctx.on_exit(shop.give_back.options(delay_ms=20_000), "a")
+        await ctx.sleep(50_000)
+
+    async with checked_cluster() as cluster:
+        cluster.work(shop.agent)
+        await (await rent.submit()).result()
+        await cluster.advance(19)
+        assert shop.log == []
+        await cluster.advance(5)
+        assert shop.log == ["a completed"]
 
 
 async def test_a_workflow_is_not_resumed_after_a_cleanup():

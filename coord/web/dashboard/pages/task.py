@@ -70,7 +70,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "chain": await explain.task_chain(visit, live, failure) if live and waits else [],
         "cleanups": cleanups,
         "cancel_cleans_up": task.state == "dead" and "CLEANUP_PENDING" in reasons,
-        "is_cleaned_up": task.state == "cancelled" and bool(cleanups),
+        "is_cleaned_up": "CLEANED_UP" in reasons,
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
