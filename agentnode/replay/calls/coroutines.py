@@ -398,6 +398,8 @@ class DurableCall:
             if inspect.isawaitable(value):
                 with timeout or contextlib.nullcontext():
                     value = await (value if given is None else given.watched(value))
+            elif timeout is not None:
+                timeout.warn_of_plain_function()
         if self._run.thread_calls and (error := self._run.thread_calls.forgotten(self._call)):
             raise error
         if self._run.session_grants.held:

@@ -45,6 +45,13 @@ class TryTimeout:
         if is_only_cause and kind in (asyncio.CancelledError, None):  # a result may be partial
             self._scope.check_timeout()
 
+    def warn_of_plain_function(self) -> None:
+        self._run.warn_once(
+            "try timeout",
+            f"timeout_ms cannot limit {self._scope.call}, because its function blocks the event"
+            " loop: use ctx.step(asyncio.to_thread, function, ...)",
+        )
+
     def call(self, function: Callable[[], Any], on_loop: Callable[[Any], Any]) -> Any:
         """Call a function in a new thread, which is left behind if it takes too long."""
         outcome: Future[Any] = Future()

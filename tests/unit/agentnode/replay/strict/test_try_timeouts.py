@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import psutil
 import pytest
+from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, Retry, TaskCancelledError, TaskContext, current_context, hours
 from coord.client import TaskState
@@ -140,6 +141,21 @@ async def test_a_thread_times_out_after_a_durable_call(cluster, agent, hung_thre
 
     cluster.work(agent)
     assert "did not try this step again" in await (await work.submit()).result()
+
+
+async def test_a_step_that_cannot_be_limited_gets_a_warning(cluster, agent):
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        with ctx.retrying(TWICE, timeout_ms=30_000):
+            await ctx.now()
+            await ctx.uuid()
+            await work.find("none")
+            await ctx.step(abs, -1)
+
+    with capture_logs() as logs:
+        cluster.work(agent)
+        await (await work.submit()).result()
+    assert "timeout_ms cannot limit step 'abs'" in str(logs)
 
 
 @pytest.mark.parametrize("value", [0, -1, "30", True, float("nan")])
