@@ -23,6 +23,6 @@ class Cache(Feature):
     }
 
     async def took_effect(self):
-        if self.trial.has("node") and self.trial.has("children", "retrying"):  # depends on its run
+        if self.trial.has("node") and self.trial.has("children"):  # depends on its run
             return all(task.spec.cache_ms for task in self.trial.work)
         return any(task.cached_from for task in self.trial.work)

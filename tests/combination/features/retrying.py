@@ -57,7 +57,8 @@ class Retrying(Feature):
             answer.notes["stock"] = await ctx.step(apologize)
 
     async def reserve(self, ctx, item: str) -> str:
-        tries, ids = self.tries[ctx.task_id], (ctx.task_id, ctx.workflow_id)
+        # Reading `ctx.workflow_id` would keep the result out of the cache.
+        tries, ids = self.tries[ctx.task_id], (ctx.task_id, ctx._held.workflow_id)
         tries.append(_Try(self.trial.now(), ctx.idempotency_key))
         # A fork may inherit failed tries, and then has fewer left.
         is_fork = any(run.source and run.root in ids for run in self.trial.runs)
