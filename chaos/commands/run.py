@@ -29,6 +29,7 @@ from chaos.run.deployed import DeployedRun, new_namespace, status_of
 from chaos.run.runner import CHECK_S, USER_DRAIN_S, Run, RunOptions, RunRecord
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS, ClusterError
+from chaos.testbed.disk_image import DISK_IMAGES, can_mount_images
 from chaos.testbed.hardware import HardwareError
 from chaos.testbed.network import NetworkError
 from chaos.workloads import GENERAL_WORKLOADS, WORKLOADS
@@ -206,6 +207,16 @@ def run(
         Format,
         typer.Option("-o", "--output", metavar="table|json", help="Output format."),
     ] = Format.TABLE,
+    base_port: Annotated[
+        int | None,
+        whole(
+            "--base-port",
+            low=1_024,
+            high=65_400,
+            help="Client port of the first node. The cluster listens only on N to N+116.",
+            show_default="free ports",
+        ),
+    ] = None,
 ) -> None:
     """Run workloads or your own workers under faults, and check the outcome.
 
@@ -248,6 +259,7 @@ def run(
             fault_command=fault_command,
             drain_s=drain,
             check_s=check_seconds,
+            base_port=base_port or 0,
         )
     except ScheduleError as error:
         fail(str(error))
@@ -338,6 +350,8 @@ def replay_line(options: RunOptions) -> str:
             words += [f"--{name.replace('_', '-')}", f"{value:g}"]
     if options.network != "proxy":
         words += ["--network", options.network]
+    if options.base_port:
+        words += ["--base-port", str(options.base_port)]
     if options.quiet_s != (1.5, 4.0):
         words += ["--quiet", "{:g}:{:g}".format(*options.quiet_s)]
     if options.every_s:
@@ -400,10 +414,11 @@ def lacks(name: str, workloads: Iterable[str], *, workers: bool = False) -> froz
         fail(f"unknown network {name!r}; choose from: {', '.join(NETWORKS)}")
     if reason := network.why_not():
         fail(reason)
+    missing = network.lacks() | (set() if can_mount_images() else {DISK_IMAGES})
     if workers:
-        return network.lacks()
+        return missing
     has_agents = any(WORKLOADS[one].agents for one in workloads)
-    return network.lacks() | ({WORKERS} if has_agents else {WORKERS, AGENTS})
+    return missing | ({WORKERS} if has_agents else {WORKERS, AGENTS})
 
 
 def workload_names(text: str) -> tuple[str, ...]:

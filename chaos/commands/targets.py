@@ -15,6 +15,7 @@ from chaos.nemeses import NEMESES
 from chaos.nemeses.agents import AGENTS
 from chaos.run import probe
 from chaos.run.runner import RunOptions
+from chaos.run.schedule import needs_of
 from chaos.workloads import WORKLOADS
 from coord.client import ClusterStatus
 from coord.common.terminal.text import printable
@@ -30,7 +31,7 @@ _NEEDS = {
     "fault_command": ("cluster",),
     "drain": ("worker", "fault_command"),
 }
-_LOCAL_ONLY = ("worker", "nodes", "nemesis", "network", "setting", "secure", "hold")
+_LOCAL_ONLY = ("worker", "nodes", "nemesis", "network", "setting", "secure", "hold", "base_port")
 _NOT_EMPTY = ("worker", "load", "check", "cluster", "fault_command")
 
 
@@ -50,6 +51,8 @@ def check_combination(given: Collection[str], values: Mapping[str, object]) -> N
     for name, others in _NEEDS.items():
         if name in given and not any(other in given for other in others):
             fail(f"{_flag(name)} needs {' or '.join(map(_flag, others))}")
+    if "base_port" in given and values["network"] == "netns":
+        fail("--base-port needs --network proxy: with netns, the nodes use no ports of this host")
     for name in _LOCAL_ONLY if "cluster" in given else ():
         if name in given and (name, values[name]) != ("nemesis", "none"):
             fail(
@@ -81,8 +84,7 @@ def show_notes(options: RunOptions) -> None:
             f"note: chaos run starts its own cluster, and does not test {endpoints} (--endpoints, "
             "COORD_ENDPOINTS); to test a deployed cluster, pass --cluster"
         )
-    needs = {need for spec in options.specs for one, _ in spec.parts for need in NEMESES[one].needs}
-    if options.application and options.specs and AGENTS not in needs:
+    if options.application and options.specs and AGENTS not in needs_of(options.specs):
         _say(
             "note: --nemesis has no fault that kills, freezes or cuts off a worker; add "
             "agent-kill, agent-zombie or agent-partition"

@@ -5,7 +5,15 @@ from __future__ import annotations
 from chaos.nemeses.agents import AgentDrain, AgentKill, AgentPartition, AgentZombie
 from chaos.nemeses.base import Nemesis
 from chaos.nemeses.clocks import MonotonicDrift, MonotonicJump, WallDrift, WallJump
-from chaos.nemeses.disks import Damage, FailingSyncs, FullDisk, PowerCut, SlowDisk, TornWrite
+from chaos.nemeses.disks import (
+    Damage,
+    FailingSyncs,
+    FsPowerCut,
+    FullDisk,
+    PowerCut,
+    SlowDisk,
+    TornWrite,
+)
 from chaos.nemeses.leadership import Transfer
 from chaos.nemeses.members import Members
 from chaos.nemeses.network import Bandwidth, Delay, HalfOpen, Loss, Partition, Resets
@@ -52,6 +60,7 @@ NEMESES: dict[str, type[Nemesis]] = {
         LongReplay,
         FailingSyncs,
         PowerCut,
+        FsPowerCut,
         TornWrite,
         Damage,
         ValueDamage,

@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from chaos.nemeses.base import TARGETS, Nemesis, names, pick
+from chaos.nemeses.processes import Kill, until_responding
 from chaos.nodes.control import MachineFaults
+from chaos.testbed.disk_image import DISK_IMAGES
 from coord.localcluster.launch import Setting
 from coord.localcluster.processes import ProcessState
 
@@ -107,6 +109,23 @@ class PowerCut(_FaultyDisk):
         return f"{names(victims)} will lose power and what is unsynced"
 
 
+class FsPowerCut(Kill):
+    """Cut the power below the file system, which also exposes a missing sync in SQLite or in code
+    that bypasses the node's file interface. The fault lasts until the nodes respond again."""
+
+    name: ClassVar[str] = "fs-power-cut"
+    needs: ClassVar[frozenset[str]] = frozenset({DISK_IMAGES})
+
+    async def begin(self) -> str:
+        victims = await self.choose()
+        await self.cluster.cut_power(*victims)
+        return f"{names(victims)} lost power, and everything that had not reached the disk"
+
+    async def end(self) -> None:
+        await super().end()
+        await until_responding(self.cluster, set(self.cluster.running()))
+
+
 class TornWrite(_FaultyDisk):
     """Kill the node during a sync after a part of the unsynced data has reached the disk, so that
     the last record there is torn."""
@@ -148,6 +167,7 @@ class Damage(Nemesis):
         await self.cluster.kill(self._victim)
         self._segment, self._place = self._draw_bit()
         _flip(self._segment, self._place)
+        await self.cluster.sync_disk(self._victim)
         self._log_before = _size(self.cluster.log_path(self._victim))
         await self.cluster.start(self._victim)
         return (
@@ -184,6 +204,7 @@ class Damage(Nemesis):
             self.cluster.hardware.emptied.add(self._victim)
         elif self._segment is not None:
             _flip(self._segment, self._place)
+        await self.cluster.sync_disk(self._victim)
         await self.cluster.start(self._victim)
         self.cluster.hardware.excused.discard(self._victim)
 

@@ -56,6 +56,7 @@ class Members(Nemesis):
         if not await self.cluster.until_down(self._victim, STOPS_WITHIN_S):
             await self.cluster.kill(self._victim)  # it was cut off and did not learn of its removal
         shutil.rmtree(self.cluster.data_directory(self._victim), ignore_errors=True)
+        await self.cluster.sync_disk(self._victim)
         await self.cluster.start(self._victim)
         if not await self._until(BACK_WITHIN_S, self._add):
             raise ClusterError(f"{self._victim} did not become a member again: {self._last_error}")

@@ -21,9 +21,10 @@ from chaos.histories.recorder import HungCall, Recorder
 from chaos.run.application import Application, ApplicationOptions, ApplicationRecord, CommandResult
 from chaos.run.faults import Fault, FaultDriver, FaultSource
 from chaos.run.probe import Probe
-from chaos.run.schedule import Spec, plan, settings_for, steered
+from chaos.run.schedule import Spec, needs_of, plan, settings_for, steered
 from chaos.run.settle import CheckedAfter, read_final_state, settle
 from chaos.testbed.cluster import ClusterUnderTest, to_the_end
+from chaos.testbed.disk_image import DISK_IMAGES
 from chaos.workloads import WORKLOADS
 from chaos.workloads.base import Surroundings, WorkloadOptions
 from coord.client import Client
@@ -70,6 +71,7 @@ class RunOptions:
     fault_command: str = ""
     drain_s: float = USER_DRAIN_S
     check_s: float = CHECK_S
+    base_port: int = 0
 
 
 @dataclass(slots=True)
@@ -138,6 +140,8 @@ class Run:
                 steered=steered(self.options.specs),
                 network=self.options.network,
                 secure=self.options.secure,
+                disk_images=DISK_IMAGES in needs_of(self.options.specs),
+                base_port=self.options.base_port,
             )
             self.cluster = cluster
             try:

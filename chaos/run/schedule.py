@@ -63,6 +63,11 @@ def steered(specs: Sequence[Spec]) -> bool:
     return any(NEMESES[name].steers for spec in specs for name, _ in spec.parts)
 
 
+def needs_of(specs: Sequence[Spec]) -> set[str]:
+    """Return the capabilities that the nemeses need."""
+    return {need for spec in specs for name, _ in spec.parts for need in NEMESES[name].needs}
+
+
 def settings_for(specs: Sequence[Spec]) -> dict[str, Setting]:
     """Return the settings that the nemeses need on every node."""
     return {

@@ -20,6 +20,7 @@ from chaos.nemeses.agents import AGENTS
 from chaos.nemeses.base import Nemesis
 from chaos.run.schedule import ScheduleError, parse_specs, settings_for, steered
 from chaos.testbed.cluster import ClusterUnderTest
+from chaos.testbed.disk_image import DISK_IMAGES
 from coord.client.sync import Client
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.errors import CoordError
@@ -27,7 +28,7 @@ from coord.localcluster.launch import Setting
 
 T = TypeVar("T")
 SERVES_WITHIN_MS = 30_000
-LACKS = frozenset({AGENTS})  # the user brings the agents
+LACKS = frozenset({AGENTS, DISK_IMAGES})  # the user brings the agents, and nothing is mounted
 
 
 class TestCluster:

@@ -20,6 +20,7 @@ from typing import Any
 
 from chaos.testbed.agents import Agents
 from chaos.testbed.commands import last_lines, with_last_line
+from chaos.testbed.disk_image import DiskImage
 from chaos.testbed.hardware import Hardware
 from chaos.testbed.netns import NamespaceNetwork
 from chaos.testbed.network import WORKER_LINKS, Network, ProxyNetwork
@@ -69,8 +70,9 @@ class ClusterUnderTest:
 
     `settings` are extra settings for every node. With `steered`, the nodes run `chaos.nodes`
     instead of `coord serve`, so that the harness can control their disks and clocks. `network` is
-    one of NETWORKS. `secure` enables TLS and access control. Call `up` first and `down` last, and
-    call all methods on the same event loop.
+    one of NETWORKS. `secure` enables TLS and access control. `disk_images` gives each node its own
+    file system, for `cut_power`. `base_port` fixes the ports of the proxy network. Call `up` first
+    and `down` last, and call all methods on the same event loop.
     """
 
     def __init__(
@@ -83,10 +85,12 @@ class ClusterUnderTest:
         steered: bool = False,
         network: str = ProxyNetwork.name,
         secure: bool = False,
+        disk_images: bool = False,
+        base_port: int = 0,
     ) -> None:
         self.directory = directory
         self.node_ids = [f"n{i + 1}" for i in range(nodes)]
-        self.network = NETWORKS[network](self.node_ids, seed)
+        self.network = NETWORKS[network](self.node_ids, seed, base_port)
         self.unexpected_ends: list[UnexpectedEnd] = []
         self.hardware = Hardware(
             directory,
@@ -103,6 +107,7 @@ class ClusterUnderTest:
         self.workers = Workers(directory, self.network)
         self._secured = SecuredCluster(directory) if secure else None
         self._access = OPEN
+        self._images = {n: DiskImage(directory / n) for n in self.node_ids if disk_images}
 
     # Status
 
@@ -155,7 +160,8 @@ class ClusterUnderTest:
         return self.directory / node_id / "node.log"
 
     def data_directory(self, node_id: str) -> Path:
-        return self.directory / node_id / "data"
+        image = self._images.get(node_id)
+        return (image.mount_point if image else self.directory / node_id) / "data"
 
     async def roles(self) -> dict[str, tuple[str, int]]:
         """Return (role, term) by node, bypassing network faults. Unresponsive nodes are omitted."""
@@ -184,8 +190,11 @@ class ClusterUnderTest:
     async def up(self) -> None:
         """Set up the network, start every node and wait for a leader. Raises ClusterError or
         NetworkError on failure."""
-        self._leash = Leash(self.directory, self.network.remover())
+        unmounts = [image.unmount_command for image in self._images.values()]
+        self._leash = Leash(self.directory, [*unmounts, *self.network.remover()])
         await self.network.open(self._callers)
+        for image in self._images.values():
+            await _surely(image.create)
         if self._secured is not None:
             self._secured.prepare(ClusterState(self._cluster_id, self.network.members()))
             self._access = Access(self._secured.credentials_file)
@@ -252,6 +261,8 @@ class ClusterUnderTest:
         await self.agents.down()
         records, self._processes = list(self._processes.values()), {}
         await _surely(terminate, records, STOP_GRACE_MS)
+        for image in self._images.values():
+            await _surely(image.unmount)
         await self.network.close()
         leash, self._leash = self._leash, None
         if leash is not None:
@@ -282,6 +293,7 @@ class ClusterUnderTest:
             {
                 "listen": own.client_address,
                 "peer_listen": own.peer_address,
+                "data_dir": str(self.data_directory(node_id)),
                 **self._security_of(node_id, own.host),
                 **self._settings,
             },
@@ -301,6 +313,17 @@ class ClusterUnderTest:
     async def kill(self, *node_ids: str) -> None:
         """Kill the nodes simultaneously with SIGKILL, and wait for them to exit."""
         await _surely(kill, self._give_up(node_ids))
+
+    async def cut_power(self, *node_ids: str) -> None:
+        """Kill the nodes simultaneously, and discard what has not reached their disk images."""
+        await self.kill(*node_ids)
+        for node_id in node_ids:
+            await _surely(self._images[node_id].cut_power)
+
+    async def sync_disk(self, node_id: str) -> None:
+        """Make the harness's own changes to a node's files survive a later `cut_power`."""
+        if node_id in self._images:
+            await _surely(self._images[node_id].sync)
 
     async def stop(self, *node_ids: str) -> None:
         """Stop the nodes gracefully with SIGTERM, and kill any that are still running after the

@@ -62,7 +62,7 @@ class NamespaceNetwork(Network):
             {HALF_OPEN, WORKER_LINKS, *(() if _holds_packets() else ("delay", "loss"))}
         )
 
-    def __init__(self, node_ids: Sequence[str], seed: int) -> None:
+    def __init__(self, node_ids: Sequence[str], seed: int, base_port: int = 0) -> None:
         super().__init__(node_ids, seed)
         self.links = Links(seed, lambda source, target: KernelLink(self, source, target))
         self._tag = secrets.token_hex(3)

@@ -16,9 +16,11 @@ from typing import ClassVar
 from chaos.testbed.proxy import Door, Links, Namer
 from chaos.testbed.socket_owner import SOCK_DIAG, owner_of
 from coord.localcluster import free_base_port
+from coord.localcluster.ports import port_is_free
 from coord.localcluster.state import NodeLayout
 
 PEER_OFFSET = 100
+NODE_OFFSET = 10  # from the port of a proxy to that of its node, if there is a base port
 WORKER_LINKS = "links for each worker (--network proxy on Linux)"  # a capability of networks
 Pids = Callable[[], Iterable[tuple[str, int]]]
 
@@ -34,7 +36,7 @@ class Network(ABC):
     name: ClassVar[str]
     links: Links
 
-    def __init__(self, node_ids: Sequence[str], seed: int) -> None:
+    def __init__(self, node_ids: Sequence[str], seed: int, base_port: int = 0) -> None:
         self.node_ids = list(node_ids)
 
     @classmethod
@@ -92,10 +94,11 @@ class ProxyNetwork(Network):
 
     name: ClassVar[str] = "proxy"
 
-    def __init__(self, node_ids: Sequence[str], seed: int) -> None:
+    def __init__(self, node_ids: Sequence[str], seed: int, base_port: int = 0) -> None:
         super().__init__(node_ids, seed)
         self.links = Links(seed)
-        base = free_base_port(len(node_ids), PEER_OFFSET)
+        self._has_fixed_ports = bool(base_port)
+        base = base_port + NODE_OFFSET if base_port else free_base_port(len(node_ids), PEER_OFFSET)
         self._listening = {
             node_id: NodeLayout(node_id, base + i, base + PEER_OFFSET + i)
             for i, node_id in enumerate(node_ids)
@@ -133,6 +136,10 @@ class ProxyNetwork(Network):
         return f"127.0.0.1:{self._client_ports[node_id]}"
 
     async def _door(self, node_id: str, target_port: int, name_source: Namer) -> int:
+        port = target_port - NODE_OFFSET if self._has_fixed_ports else 0
+        for one in (port, target_port) if port else ():
+            if not port_is_free(one):
+                raise NetworkError(f"port {one} is already in use; choose another --base-port")
         door = Door(self.links, node_id, target_port, name_source)
         self._doors.append(door)
-        return await door.open()
+        return await door.open(port)

@@ -30,3 +30,9 @@ def free_port() -> int:
 def free_ports(count: int) -> list[int]:
     """Return different ports that are free now."""
     return [free_port() for _ in range(count)]
+
+
+def free_chaos_base_port() -> int:
+    """Return a value of `chaos run --base-port` for one node."""
+    ports = set(free_ports(240))
+    return next(one for one in ports if {one + 10, one + 100, one + 110} <= ports)

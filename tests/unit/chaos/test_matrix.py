@@ -25,7 +25,8 @@ CELL = Cell(3, "proxy", "kill:leader+delay", "set,bank", 5.0)
 GOOD = CellResult(CELL, 7, True, 9.5, "chaos run --seed 7", 120, 3, 900)
 
 
-def test_everything_is_every_nemesis_against_every_workload() -> None:
+def test_everything_is_every_nemesis_against_every_workload(monkeypatch) -> None:
+    monkeypatch.setattr("chaos.commands.run.can_mount_images", lambda: True)
     cells = cells_of("3,5", "all", "all", "proxy", 15.0)
     assert len(set(cells)) == len({cell.name for cell in cells}) == len(cells)
     usable = [one for one in NEMESES.values() if WORKERS not in one.needs]
