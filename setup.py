@@ -1,10 +1,24 @@
-"""Warns about a build option that has no effect. The package is declared in pyproject.toml."""
+"""Adds the .proto files to the wheel. The rest of the package is declared in pyproject.toml."""
 
 import os
+import shutil
 import warnings
+from pathlib import Path
 
 from setuptools import setup
+from setuptools.command.build_py import build_py
+
+
+class BuildWithProtos(build_py):
+    """Copies proto/ to coord/proto/, because package data must be inside a package."""
+
+    def run(self) -> None:
+        super().run()
+        if Path("proto").is_dir():  # a user's container build may copy only the packages
+            target = Path(self.build_lib, "coord", "proto")
+            shutil.copytree("proto", target, dirs_exist_ok=True)
+
 
 if os.environ.get("COORD_COMPILE") == "1":
     warnings.warn("COORD_COMPILE=1 is ignored: the compiled core was removed", stacklevel=1)
-setup()
+setup(cmdclass={"build_py": BuildWithProtos})

@@ -32,6 +32,15 @@ from coord.common.terminal.text import os_reason
 from coord.node.recovery.errors import RecoveryError
 from coord.storage.backup.errors import BackupError
 
+# "\b" keeps the lines of the next paragraph as they are.
+_INTRODUCTION = """A replicated coordination store for fleets of agents.
+
+\b
+Start a cluster:  coord local up
+Submit a task:    coord task submit -q jobs --payload hello
+Claim it by hand: coord task claim -q jobs
+Start a worker:   agentnode run agent.py ('coord new NAME' creates one)"""
+
 
 class LazyCommands(PlainGroup):
     """The commands in `MODULES`, each imported when it is asked for."""
@@ -77,7 +86,7 @@ def _empty_app() -> typer.Typer:
     app = typer.Typer(
         name="coord",
         cls=LazyCommands,
-        help="A replicated coordination store for fleets of agents.",
+        help=_INTRODUCTION,
         epilog="Run 'coord COMMAND --help' for a command's options and subcommands.",
         no_args_is_help=True,
         rich_markup_mode=None,

@@ -35,7 +35,7 @@ def test_help_leads_with_ten_commands_and_lists_each_command_once(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    _, _, *sections, options, _ = Cli(monkeypatch, capsys)("--help").out.split("\n\n")
+    _, _, _, *sections, options, _ = Cli(monkeypatch, capsys)("--help").out.split("\n\n")
     names = [[line.split()[0] for line in one.splitlines()[1:]] for one in sections]
     assert len(names[0]) == max(map(len, names)) == 10
     assert {"new", "task", "web", "status"} < set(names[0])
@@ -47,3 +47,13 @@ def test_a_misspelt_command_is_suggested(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert "Did you mean 'member'?" in Cli(monkeypatch, capsys)("membr").err
+
+
+def test_the_help_shows_how_to_claim_a_task_and_start_a_worker(monkeypatch, capsys) -> None:
+    cli = Cli(monkeypatch, capsys)
+    lines = cli("--help").out.split("\n\n")[2].splitlines()
+    *commands, worker = (line.partition(":")[2].split() for line in lines)
+    assert commands[-1][:3] == ["coord", "task", "claim"]
+    for words in commands:  # an unknown command or option would be an error
+        assert cli(*words[1:], "--help").out.startswith(f"Usage: {' '.join(words[:3])} ")
+    assert worker[:2] == ["agentnode", "run"]

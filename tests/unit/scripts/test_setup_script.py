@@ -91,3 +91,11 @@ def test_a_minimal_environment_is_completed_when_needed_and_never_reduced(clone:
     assert "proto compiler" in setup(clone).stderr
     assert setup(clone, "--minimal").stderr == ""
     assert (clone / "installed").read_text().split() == [".[plots]", ".[dev]"]
+
+
+@pytest.mark.parametrize("name", ["cluster", "demo"])
+def test_a_first_command_installs_no_development_tools(clone: Path, name: str) -> None:
+    script = shutil.copy(SCRIPT.with_name(name), clone / "scripts")
+    environment = {"PATH": os.environ["PATH"], "PYTHON": str(clone / "python")}
+    subprocess.run([script], env=environment, check=True, timeout=60)
+    assert (clone / "installed").read_text().split() == [".[plots]"]
