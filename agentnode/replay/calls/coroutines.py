@@ -45,7 +45,6 @@ from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Note, Recorded, Slot
 from agentnode.replay.journal.store import Written, is_without_journal
 from coord.client.shielding import shielded
-from coord.common import clock
 
 Prepare = Callable[[], Awaitable[object]]
 """A part of a call that is not recorded. Its exception is that of the call."""
@@ -453,7 +452,7 @@ class DurableCall:
         run, slot, inputs = self._run, self._slot, self._run.journal.inputs
         if run.files is not None:
             await self._prepare_files(run.files)
-        self._input, began_s = inputs.capture(self._call), clock.now_s()
+        self._input = inputs.capture(self._call)
         self._given = run.rules.checks.given_to(self._call, slot)
         value = unread_value(run, self._call, slot) if run.history.asides else MISMATCH
         try:
@@ -471,7 +470,7 @@ class DurableCall:
             return run.decode(self._call, outcome)  # this raises the error
         marks = run.rules.entry_marks(self._call, slot)
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
-        item = inputs.finish(item, self._input, began_s)
+        item = inputs.attach(item, self._input)
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         if run.branches.alone and run.journal.is_idle and is_plain and self._files is None:
             # Writing from the handler's own task saves a task and three iterations of the loop.

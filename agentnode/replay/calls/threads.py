@@ -29,7 +29,6 @@ from agentnode.replay.journal.inputs.recorder import Captured
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.journal.store import Written, is_without_journal
-from coord.common import clock
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine on the worker's event loop, and blocks until it has returned."""
@@ -229,7 +228,7 @@ class BlockingCall:
         if self._run.files is not None:
             self._run.files.check_thread(self._call)
             self._on_loop(self._prepare_files(self._run.files))
-        self._input, began_s = inputs.capture(self._call), clock.now_s()
+        self._input = inputs.capture(self._call)
         self._given = self._run.rules.checks.given_to(self._call, self._slot)
         value = unread_value(self._run, self._call, self._slot)
         try:
@@ -246,7 +245,7 @@ class BlockingCall:
             self._on_loop(keep_unread(self._run, self._slot, outcome, has_changes=has_changes))
             return outcome, self._run.decode(self._call, outcome)  # this raises the error
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome, marks=marks)
-        counts = self._record(*changes, inputs.finish(item, self._input, began_s))
+        counts = self._record(*changes, inputs.attach(item, self._input))
         return counts, value if counts == outcome else self._call.decode(counts)
 
     def _run_command(

@@ -16,7 +16,6 @@ from agentnode.replay.journal.inputs.plain import TooLargeError
 from coord.client.runs import inputs as forms
 from coord.client.runs.inputs import Base, StepInputs
 from coord.common import clock
-from coord.common.step_delay import SLOW_STEP_MS
 
 INPUTS_LEVEL: Final = 9
 _MAX_DURATION_MS: Final = 2**32 - 1
@@ -103,24 +102,9 @@ class Recorder:
         took_ms = min(_MAX_DURATION_MS, round((clock.now_s() - captured.started_s) * 1_000))
         return JournalWrite(*item[:5], stored, max(1, took_ms), item.marks)
 
-    def finish(self, item: JournalWrite, captured: Captured | None, began_s: float) -> JournalWrite:
-        """Do the same for a step's outcome. A slow step has its duration even without an input,
-        because that lets the leader delay its write."""
-        if captured is not None:
-            return self.attach(item, captured)
-        took_ms = int((clock.now_s() - began_s) * 1_000)
-        if took_ms < SLOW_STEP_MS:
-            return item
-        return item._replace(duration_ms=min(_MAX_DURATION_MS, took_ms))
-
     def written(self, item: JournalWrite, known: JournalEntry | None) -> None:
         """Note that the journal has an item, or else the entry `known`."""
-        if (
-            self.setting
-            and item.duration_ms
-            and known is not None
-            and known.input == forms.NO_SPACE
-        ):
+        if item.duration_ms and known is not None and known.input == forms.NO_SPACE:
             self._warn(
                 "an input is not recorded, because the space for inputs is used up: record less, or"
                 " raise the quota (see docs/reference/history.md)"
