@@ -17,6 +17,7 @@ from typing import Any, Final
 from agentnode.base.ports import JournalWrite
 from agentnode.interpreter.coroutines import WatchedCoroutine
 from agentnode.interpreter.functions import cells_of
+from agentnode.interpreter.gemini_chats import history_length
 from agentnode.replay.journal.argument_hashes import has_fields
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.functions import inner_function, parameter_name
@@ -39,8 +40,9 @@ from agentnode.replay.strict.data import (
 
 _UNREADABLE: Final = ""  # in place of a name, once the data cannot be read any more
 
-Report = Callable[[Call, Slot, str], Sequence[JournalWrite]]
-"""Called with the name of what a call has changed. It returns items to write, or raises."""
+Report = Callable[[Call, Slot, str | list[int]], Sequence[JournalWrite]]
+"""Called with the name of what a call has changed, or with the number of messages that it has added
+to each of its `Data.chats`. It returns items to write, or raises."""
 
 
 class Watch:
@@ -53,6 +55,7 @@ class Watch:
         self._is_alone = is_alone
         self._before: Data = call.data if is_alone else self._read()
         self._last = self._before  # at the last look
+        self._chats = [(one, history_length(one)) for one in self._before.chats()]
         self._is_watched = self._has_ended = False
         if not is_alone:
             self._own: list[str] = []  # the names of the values that the call has changed
@@ -107,6 +110,8 @@ class Watch:
             lasting = self._changed_since(self._before) if self._own or names else []
             own = [*self._own, *(one for one in names if one or one not in self._foreign)]
             names = [one for one in own if one in self._foreign or one in lasting]
+        if not names and any(added := [history_length(one) - old for one, old in self._chats]):
+            return self._report(self._call, slot, added)
         return self._report(self._call, slot, described(self._call, names[0])) if names else ()
 
     def _changed_since(self, old: Data) -> list[str]:

@@ -44,6 +44,7 @@ import pydantic
 
 from agentnode.base.outcome import text_of
 from agentnode.interpreter.functions import captured_by, defaults_of, globals_of, is_nested
+from agentnode.interpreter.gemini_chats import chat_classes
 from agentnode.replay.journal.exceptions import type_name
 from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
@@ -94,7 +95,7 @@ class OpaqueError(Exception):
 
 
 class State(NamedTuple):
-    """A queue or an event, and its `state_of` when it was read."""
+    """A queue, an event or a Gemini chat, and its `state_of` when it was read."""
 
     holder: object
     state: object
@@ -112,6 +113,15 @@ class Data(NamedTuple):
     texts: list[bytes]
     images: dict[str, Any]
     owner: bytes | None  # if only the bound object is mutable: see `callees.image_of_owner`
+
+    def chats(self) -> list[object]:
+        """Return the Gemini chats among the values. Like clients, they identify nothing."""
+        if not (classes := chat_classes()):
+            return []
+        found = (
+            one.holder for image in self.images.values() for one in image if type(one) is State
+        )
+        return [one for one in found if isinstance(one, classes)]
 
     def changed_since(self, digest: str) -> list[str]:
         """Return the names of the values that differ from those behind another digest. The list
@@ -420,7 +430,7 @@ class Reader:
     def _of_library_object(self, value: Any) -> Any:
         """A library's record, such as a chat message, is data unless it holds a client."""
         kind = type(value)
-        if (state := state_of(value)) is not None:
+        if (state := state_of(value)) is not None or issubclass(kind, chat_classes()):
             self._image.append(State(value, state))
         elif isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
             had_gap, self._has_gap, start = self._has_gap, False, len(self._image)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Callable, Iterable, Mapping
+from types import FunctionType
 from typing import Any, Final, TypeVar
 
 import pydantic
@@ -15,6 +16,7 @@ SECRETS: Final = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
 _T = TypeVar("_T")
 _MAX_DEPTH: Final = 32
 _REMEDIES: Final[Mapping[type, str]] = {
+    FunctionType: "a name that the receiver looks up, in place of the function or its owner",
     float: "None or a string",
     bytes: "a model or dataclass with a `bytes` field, and name it in the annotation",
 }

@@ -7,12 +7,15 @@ import logging
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import pydantic_core
 
 from coord.client.serializer.plain import FieldError, is_record, within
 from coord.client.serializer.shapes import ANYTHING, MISSING, Items, Mode, Shape
+
+# These subclasses only preset a field of their base class, and a Gemini chat's history has them.
+_SHORTHANDS: Final = {("google.genai.types", "UserContent"), ("google.genai.types", "ModelContent")}
 
 
 class Field(NamedTuple):
@@ -167,6 +170,8 @@ class NamedItems(Items):
 
 def _check_class(sent: object, got: object) -> None:
     one, other = origin(type(sent)), origin(type(got))
+    if (one.__module__, one.__name__) in _SHORTHANDS and one.__base__ is other:
+        return
     # A module that was loaded twice, also as `__main__`, has two classes with the same name.
     if one is not other and (one.__qualname__ != other.__qualname__ or issubclass(one, other)):
         raise FieldError(

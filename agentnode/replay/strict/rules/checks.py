@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 from collections.abc import Callable, Mapping, Sequence
 from types import FunctionType
@@ -11,6 +12,7 @@ from typing import Any, Final, NoReturn
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError, ReplayError
 from agentnode.interpreter.functions import cells_of
+from agentnode.interpreter.gemini_chats import block_history
 from agentnode.replay.execution.rules import Checks
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Given
@@ -27,6 +29,11 @@ _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _VARIES: Final = (
     "the handler uses {what} outside a step, and also has durable calls or durable output. That"
     " differs in a replay, which could take another path than the run did. Use it inside a step"
+)
+_CHAT: Final = (
+    "{} adds messages to a Gemini chat, which a resumed run has lost. Create the chat inside the"
+    " step with history=, and return its history and the state of its tools: see"
+    " docs/guides/frameworks/model-clients.md"
 )
 _CHECKPOINT: Final = "a checkpoint"
 
@@ -82,8 +89,11 @@ class StrictChecks(Checks):
         is_alone = self._run.branches.is_sequential and not self._visits[slot].was_held
         return Watch(call, self._application, self._changed, is_alone=is_alone)
 
-    def _changed(self, call: Call, slot: Slot, what: str) -> Sequence[JournalWrite]:
+    def _changed(self, call: Call, slot: Slot, what: str | list[int]) -> Sequence[JournalWrite]:
         """An effect has happened, so its outcome is recorded together with the mistake."""
+        if isinstance(what, list):  # this is a mistake only if a replay uses the chat again
+            self._run.warn_once(_CHAT, reason := _CHAT.format(call))
+            return [Aside.CHANGES.item(slot, json.dumps([what, None, reason]).encode())]
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
             " the new value and apply it in the handler. If a library makes the change, call it"
@@ -123,6 +133,11 @@ class StrictChecks(Checks):
         text, source, reason = json.loads(found.outcome)
 
         def problem() -> str:
+            if source is None:  # in place of a text, the entry counts each chat's new messages
+                for chat in itertools.compress(call.data.chats(), text):
+                    if not self._application.is_outside(chat):
+                        block_history(chat, lambda: self.reject(reason))
+                return ""
             if source == self._run.source and not self._run.is_kept(reason):
                 self.reject(text, self._site_of(call))
             return "" if self._run.is_kept(reason) else reason
