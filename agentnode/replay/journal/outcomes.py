@@ -141,7 +141,9 @@ def _write_or_keep(returns: Any, value: Any) -> bytes:
     if hasattr(value, "__next__"):
         value = [*value]  # an iterator may have to be written twice
     try:
-        return kind.write_json(value) if returns is Any else kind.write(value, complete=True)
+        if returns is Any:
+            return kind.write_json(value)
+        return kind.without_unset(value, kind.write(value, complete=True))
     except Exception as error:  # a user's validator or serializer may raise anything
         fingerprint = "" if isinstance(error, ValidationError) else kind.fingerprint
         about = to_json([text_of(error), fingerprint])

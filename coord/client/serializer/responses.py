@@ -21,7 +21,7 @@ from typing import Any, Final, TypeVar
 import pydantic
 import pydantic_core
 
-from coord.client.serializer.plain import FieldError, plain_json, within
+from coord.client.serializer.plain import FieldError, parts_of, plain_json, within
 from coord.client.serializer.records import Field, Record, origin
 from coord.client.serializer.shapes import CHANGED, Mode
 
@@ -82,6 +82,18 @@ class Named(Record):
 
     def _exact(self, value: Any) -> Any:
         return named_form(value, self._write) if self.holds(value) else super()._exact(value)
+
+
+def drop_unset(value: Any, data: Any) -> None:
+    """Remove from a value's JSON data the nulls of the fields that the API has not sent."""
+    if type(data) is dict and is_response_class(type(value)):
+        for name, field in type(value).model_fields.items():
+            is_unset = not (name in value.model_fields_set or field.is_required())
+            if is_unset and data.get(field.alias or name) is None:
+                data.pop(field.alias or name, None)
+    for step, part in parts_of(value):
+        with suppress(LookupError, TypeError):  # a serializer has given the value another form
+            drop_unset(part, data[step])
 
 
 def named_form(model: Any, write: Callable[[object], Any]) -> dict[str, Any]:

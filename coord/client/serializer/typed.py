@@ -41,7 +41,7 @@ from coord.client.serializer.readers import (
     nodes_of,
 )
 from coord.client.serializer.records import Record, origin
-from coord.client.serializer.responses import CLASS, is_response_class, named_form
+from coord.client.serializer.responses import CLASS, drop_unset, is_response_class, named_form
 from coord.client.serializer.schemas import Shapes
 from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
 
@@ -162,6 +162,15 @@ class ValueType:
         data = self._json_of(value)
         if type(value) not in _SCALARS and _MASK_JSON in data and has_secret(value):
             _warn_of_mask(type(value).__name__)
+        return data
+
+    def without_unset(self, value: object, data: bytes) -> bytes:
+        """Return what `write` has returned, in a form that leaves the unset fields of response
+        models unset. Their clients would otherwise send those fields back to the API as null."""
+        if b":null" in data and self._compiled.has_marked_forms:
+            with suppress(ValueError, TypeError):  # the value would not arrive equal
+                drop_unset(value, plain := pydantic_core.from_json(data))
+                return self._verified(value, to_json(plain), _AGAIN)
         return data
 
     def _json_of(self, value: object) -> bytes:

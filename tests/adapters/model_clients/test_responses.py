@@ -15,7 +15,7 @@ import httpx2
 from anthropic.types import ContentBlock, Message, ParsedMessage
 from openai.types.chat import ChatCompletion, ParsedChatCompletion
 from openai.types.responses import ParsedResponse, Response
-from pydantic import BaseModel
+from pydantic import BaseModel, TypeAdapter
 from pydantic_core import to_json
 
 from agentnode import Agent, Context, Retry
@@ -96,6 +96,7 @@ NEW_BLOCK = {"type": "hologram", "frames": [1, 2]}
 NEW_CALL = {"id": "t1", "type": "sandbox", "sandbox": {"run": "ls"}}
 CASES = {
     "chat": (ChatCompletion, lambda: create(chat())),
+    "chat, explicit null": (ChatCompletion, lambda: create(chat(content=None))),
     "chat, new enum value": (ChatCompletion, lambda: create(chat("eos"))),
     "chat, missing fields": (ChatCompletion, lambda: create(chat(without=("id", "created")))),
     "chat, new tool call": (ChatCompletion, lambda: create(chat(tool_calls=[NEW_CALL]))),
@@ -162,6 +163,9 @@ KNOWN_ITEMS = "response", "response, parsed"
 async def test_every_run_sees_what_the_client_returned(case):
     paid, seen = await observe(*CASES[case])
     assert seen == paid
+    # The clients send only the fields that are set. A child's result is JSON for any reader.
+    sent = TypeAdapter(list).dump_python([seen[:2], paid[:2]], exclude_unset=True, warnings=False)
+    assert sent[0] == sent[1]
 
 
 @pytest.mark.parametrize("case", [one for one in CASES if "parsed" in one])
