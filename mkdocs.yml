@@ -51,6 +51,7 @@ nav:
           - guides/chat.md
           - guides/chat-agents.md
           - guides/chat-front-ends.md
+          - guides/frameworks/model-clients.md
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md
           - guides/frameworks/openai-agents.md
