@@ -32,6 +32,10 @@ _SECRET: Final = (
     "a tool stored a secret in the run's context or deps. Secrets are never recorded, so a restart"
     " loses it: set it in the handler, or let each tool fetch it if it is missing"
 )
+_QUEUE: Final = (
+    "a tool changed a queue or an event in the run's context or deps, which a restart does not"
+    " repeat. If the handler depends on it, use a list or a bool"
+)
 
 Body = Callable[[], Awaitable[Any]]
 
@@ -134,11 +138,11 @@ class RecordedState:
                 result = await call()
             except Exception as raised:
                 error = raised
-            if group.results or self._digest() != group.digest:
+            if self._has_changed(group):
                 group.results[key], group.error = result, group.error or error
                 await adapters.settled(self._ctx)  # the hooks of earlier calls belong in the entry
         except BaseException:
-            if group.results or self._digest() != group.digest:
+            if self._has_changed(group):
                 group.results[key], group.error = None, group.error or _interrupted()
             raise
         finally:
@@ -156,6 +160,15 @@ class RecordedState:
             raise error
         return result
 
+    def _has_changed(self, group: _Group) -> bool:
+        """The digest misses changes such as a new order of keys or a removed secret. They count
+        only if they can be recorded, because release 0.6.0 accepts them."""
+        if group.results or self._digest() != group.digest:
+            return True
+        with suppress(TypeError):
+            return adapters.has_level(self._ctx, _LEVEL) and any(group.snapshot.changes())
+        return False
+
     def _take_back(self, key: str, name: str) -> None:
         """Cancel the entry of a call that runs again, after a crash or a failed try."""
         entry = self._entries[key]
@@ -171,6 +184,8 @@ class RecordedState:
         changed = {id(one[0]) for one in group.snapshot.changed()}
         if group.snapshot.has_new_secret:
             adapters.warn_once(self._ctx, "tool secret", _SECRET)
+        if group.snapshot.has_changed_queue():
+            adapters.warn_once(self._ctx, "tool queue", _QUEUE)
         if not (group.results and adapters.is_recording(self._ctx)):
             return
         too_old = f"that needs feature level {_LEVEL}. Run `coord cluster level raise`, and retry"

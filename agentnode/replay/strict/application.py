@@ -40,6 +40,7 @@ class Application:
         self.handler = handler
         self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
         self.lists = RecentLists()
+        self.copies: dict[int, object] = {}  # of outside objects that tools have stored, by ID
         self._classes: dict[type, bool] = {}
 
     def is_defined_by_run(self, kind: type) -> bool:
@@ -51,18 +52,19 @@ class Application:
     def is_outside(self, *wanted: object) -> bool:
         """Return whether any object is outside the run: a global variable, or a variable that the
         handler captures, leads to it through dictionaries and the application's own objects."""
-        ids = set(map(id, wanted))
-        if any(id(one) in ids for one in tuple(_found_outside)):
-            return True
+        return any(self.outside(set(map(id, wanted))))
+
+    def outside(self, ids: set[int]) -> Iterator[int]:
+        """Yield those of the IDs whose objects are outside the run."""
+        yield from ids.intersection(map(id, tuple(_found_outside)))
         todo, seen = deque([self.handler, *self._namespaces()]), dict[int, object]()
-        while todo:
+        while todo and ids:
             if id(one := todo.popleft()) in ids:
                 _found_outside.append(one)
-                return True
+                yield id(one)
             if type(one) not in _LEAVES and id(one) not in seen:
                 seen[id(one)] = one
                 todo += self._parts_of(one)
-        return False
 
     def variables(self) -> Iterator[Any]:
         """Yield the values of the global variables, and of those that the handler captures."""

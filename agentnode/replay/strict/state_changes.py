@@ -8,17 +8,23 @@ existing object by a digest of its path, so unchanged values, secrets and client
 from __future__ import annotations
 
 from collections import deque
+from datetime import datetime
+from functools import cached_property
 from itertools import dropwhile
 from types import SimpleNamespace
 from typing import Any, Final, NoReturn
+from zoneinfo import ZoneInfo
 
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
+from pydantic.fields import FieldInfo
 
 from agentnode.replay.journal import inert
 from agentnode.replay.journal.exception_data import as_data, loaded, name_of, restore
 from agentnode.replay.journal.marks import SCALARS, digest
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.containers import state_of
 from agentnode.replay.strict.data import Reader, UnusableError, _attributes_of
+from coord.client.serializer.environment import is_secret, secret_variables
 from coord.client.serializer.plain import SECRETS, is_record
 
 _ATOMS: Final = (str, bytes, int, float, type(None), type, *SCALARS)
@@ -45,12 +51,25 @@ class Snapshot:
                 self._holders.append((value, parts := _parts_of(value)))
                 inner = [key for key in parts if not isinstance(parts[key], _ATOMS)]
                 todo += [(_path(path, value, key), parts[key]) for key in inner]
+        self._states = list(map(state_of, self._objects.values()))
+
+    def has_changed_queue(self) -> bool:
+        """Return whether a queue or an event has changed, which cannot be recorded."""
+        return self._states != list(map(state_of, self._objects.values()))
+
+    @cached_property
+    def _secrets(self) -> dict[str, str]:
+        """The texts that are recorded by name: that of their variable, or their path's digest."""
+        held = {k: v.get_secret_value() for k, v in self._objects.items() if type(v) is SecretStr}
+        return {k: one for k, one in held.items() if is_secret("SECRET", one)} | secret_variables()
 
     def _is_holder(self, value: object) -> bool:
         if isinstance(value, (*_CONTAINERS, SimpleNamespace)):
             return True
-        if Reader(self._application).is_library(type(value)):
-            return is_record(value) and self._is_data(value)
+        if (is_library := Reader(self._application).is_library)(type(value)):
+            parts = _parts_of(value).values() if is_record(value) else ()
+            wraps_state = any(is_record(one) and not is_library(type(one)) for one in parts)
+            return wraps_state or (is_record(value) and self._is_data(value))
         return not isinstance(value, (*_ATOMS, *SECRETS))
 
     def _is_data(self, value: object) -> bool:
@@ -72,24 +91,27 @@ class Snapshot:
                         old[key] = now[key]
                         self.has_new_secret |= isinstance(now[key], SECRETS)
             removed = [key for key in old if key in moved or key not in now]
-            added = {k: one for k, one in now.items() if k in moved or old.get(k, old) is not one}
+            added = {k: v for k, v in now.items() if k in moved or _differs(old.get(k, old), v)}
             if removed or added:
                 found.append((holder, old, removed, added))
         return found
 
     def changes(self) -> list[Any]:
-        """Return the changes since the snapshot. Raises TypeError with a remedy if it cannot."""
+        """Return the changes since the snapshot, and the numbers of the new holders that copy an
+        object outside the run. Raises TypeError with a remedy if it cannot."""
         found, new, changed = [], dict[int, int](), self.changed()
-        if changed and self._application.is_outside(*(one[0] for one in changed)):
-            raise TypeError(
-                "the changed object outlives the run. Create the run's state in the handler, and"
-                " let tools reach a shared store or cache as a global variable instead"
-            )
         for holder, _, removed, added in changed:
             path = self.paths[id(holder)]
             keys = [self._encode(key, path, new) for key in removed]
             found.append([digest(path, 16), keys, self._encode_parts(holder, added, path, new)])
-        return found
+        holders = {id(one[0]) for one in changed}
+        outside = {*self._application.outside(holders | new.keys()), *self._application.copies}
+        if holders & outside:
+            raise TypeError(
+                "the changed object outlives the run. Create the run's state in the handler, and"
+                " let tools reach a shared store or cache as a global variable instead"
+            )
+        return [found, [number for one, number in new.items() if one in outside]]
 
     def undo(self) -> None:
         """Return the holders to the state of the snapshot."""
@@ -99,14 +121,17 @@ class Snapshot:
     def apply(self, changes: list[Any]) -> None:
         """Make recorded changes. Raises LookupError if an object or a class no longer exists."""
         new: list[Any] = []
+        edits, copies = changes
         with inert.rebuilding(inert=not self._is_trusted):
-            for path, removed, added in changes:
+            for path, removed, added in edits:
                 keys = [self._decode(key, new) for key in removed]
-                _update(self._objects[path], keys, self._decode_parts(added, new))
+                _update(holder := self._objects[path], keys, self._decode_parts(holder, added, new))
+        self._application.copies.update({id(new[number]): new[number] for number in copies})
 
     def _encode_parts(self, holder: Any, parts: Parts, path: str, new: dict[int, int]) -> list[Any]:
         return [
             [self._encode(one, _path(path, holder, pair[0]), new) for one in pair]
+            + [pair[0] in _fields_of(holder)]
             for pair in parts.items()
         ]
 
@@ -115,6 +140,11 @@ class Snapshot:
         kind: Any = type(value)
         if kind is tuple:
             return ["tuple", *(self._encode(one, path, new) for one in value)]
+        if kind is str and (names := [k for k, one in self._secrets.items() if one in value]):
+            pieces = value.split(self._secrets[names[0]])
+            return ["secret", names[0], *(self._encode(one, path, new) for one in pieces)]
+        if kind is datetime and type(value.tzinfo) is ZoneInfo and value.tzinfo.key:
+            return ["zoned", str(value), value.tzinfo.key, value.fold]
         if id(value) in self.paths:
             return ["old", digest(self.paths[id(value)], 16)]
         if id(value) in new:
@@ -132,20 +162,27 @@ class Snapshot:
                 " clients in the handler"
             ) from None
 
-    def _decode_parts(self, pairs: list[Any], new: list[Any]) -> Parts:
-        return {self._decode(key, new): self._decode(one, new) for key, one in pairs}
+    def _decode_parts(self, holder: Any, parts: list[Any], new: list[Any]) -> Parts:
+        """Leave out the fields that a deploy has removed, so that the state's digest differs."""
+        found = [(self._decode(k, new), self._decode(v, new), is_field) for k, v, is_field in parts]
+        return {k: v for k, v, was_field in found if not was_field or k in _fields_of(holder)}
 
     def _decode(self, data: Any, new: list[Any]) -> Any:
         match data:
             case ["tuple", *items]:
                 return tuple(self._decode(one, new) for one in items)
+            case ["secret", name, *pieces]:
+                return self._secrets[name].join(self._decode(one, new) for one in pieces)
+            case ["zoned", text, zone, fold]:
+                return datetime.fromisoformat(text).replace(tzinfo=ZoneInfo(zone), fold=fold)
             case ["old", path]:
                 return self._objects[path]
             case ["same", number]:
                 return new[number]
             case ["new", name, pairs]:
                 new.append(value := self._create(loaded(name) or _missing(name)))
-                _update(value, [], self._decode_parts(pairs, new))
+                _update(value, [], self._decode_parts(value, pairs, new))
+                _add_defaults(value)
                 if isinstance(value, BaseModel):  # these values are now recorded, not generated
                     fields = type(value).model_fields.items()
                     value.model_fields_set.update(k for k, one in fields if one.default_factory)
@@ -163,6 +200,26 @@ class Snapshot:
 
 def _missing(name: str) -> NoReturn:
     raise LookupError(name)
+
+
+def _differs(old: object, new: object) -> bool:
+    is_text_or_number = type(old) is type(new) and type(new) in (str, bytes, int, float)
+    return old is not new and not (is_text_or_number and old == new)
+
+
+def _fields_of(holder: object) -> dict[str, Any]:
+    name = "model_fields" if isinstance(holder, BaseModel) else "__dataclass_fields__"
+    return getattr(type(holder), name, {})
+
+
+def _add_defaults(holder: object) -> None:
+    """Set the fields that a deploy has added to the class of a recorded object."""
+    for name, field in _fields_of(holder).items():
+        if not hasattr(holder, name):
+            info = FieldInfo.from_annotated_attribute(object, field)
+            if not info.is_required():
+                one = info.get_default(call_default_factory=True, validated_data=_parts_of(holder))
+                inert.store(holder, name, one)
 
 
 def _path(parent: str, holder: object, key: object) -> str:
