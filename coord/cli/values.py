@@ -20,6 +20,7 @@ _STARTS_AS_JSON: Final = re.compile(r'\s*+[{\["]')
 _RESEMBLES_JSON: Final = re.compile(
     r"""(?:\s++|//[^\n]*+|/\*.*?\*/|```(?:json)?|')*+(?:\{|\[\s*+[-\d{\["'\]])""", re.DOTALL
 )
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0e-\x1a]")  # characters that no text contains
 _INSPECTED_CHARS: Final = 4_096
 
 
@@ -50,8 +51,9 @@ def text_argument(argument: str, what: str) -> str:
         raise CommandError(f"{what} is not UTF-8; check the terminal's encoding", USAGE) from None
 
 
-def payload_argument(argument: str, what: str = "--payload") -> bytes:
-    """Return a payload: a JSON file as clean UTF-8, and anything else byte for byte."""
+def payload_argument(argument: str, what: str = "--payload", *, quotes_text: bool = False) -> bytes:
+    """Return a payload: a JSON file as clean UTF-8, and anything else byte for byte. With
+    `quotes_text`, plain text becomes a JSON string."""
     data = read_value(argument)
     try:
         text = textfiles.trimmed(textfiles.decode(data, argument))
@@ -61,6 +63,9 @@ def payload_argument(argument: str, what: str = "--payload") -> bytes:
         problem = _json_problem(text, what)
         if not problem:
             return text.encode() if _is_file(argument) and not _may_be_binary(data, text) else data
+        is_text = quotes_text and text and not (_may_be_binary(data, text) or _CONTROL.search(text))
+        if is_text and not _resembles_json(argument, text):
+            return json.dumps(text).encode()
     if _resembles_json(argument, text):
         note(f"warning: {what} looks like JSON but is not ({problem}); it is sent unchanged")
     return data

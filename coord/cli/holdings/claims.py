@@ -12,7 +12,7 @@ from coord.cli.exits import LOST, NOTHING_TO_DO, CommandError
 from coord.cli.keys.grants import LONGEST_WAIT_MS, this_process
 from coord.cli.output import Lines, bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote
-from coord.cli.values import json_argument, text_argument
+from coord.cli.values import payload_argument, text_argument
 from coord.client.holdings.handles import DEFAULT_TTL_MS, Handle, Handles, LostError, Outcome
 from coord.client.holdings.paths import worktree_label
 from coord.client.holdings.sessions import HoldingSessions
@@ -122,7 +122,7 @@ async def complete(
     """Complete a claimed task. The exit code is 5 if the task was lost.
 
     Repeating the command within ten minutes succeeds and changes nothing."""
-    held, data = Handle.parse(handle), json_argument(result, "--result")
+    held, data = Handle.parse(handle), payload_argument(result, "--result", quotes_text=True)
     async with _handles(cli) as handles:
         _report(cli, held, await handles.complete(held, data))
 

@@ -33,6 +33,15 @@ def coord(cluster: LocalCluster) -> Coord:
     return run
 
 
+@pytest.mark.parametrize("data", [b"\x89PNG\xff", b"\x08\x01", b"A\0\0\0", b"{}\n{}\n", b""])
+async def test_a_result_that_is_not_plain_text_is_unchanged(cluster, coord, tmp_path, data):
+    await cluster.client.tasks.submit("default", b"x")
+    claim = await coord("task claim")
+    (tmp_path / "result").write_bytes(data)
+    assert "state" in await coord(f"task complete {claim['handle']} --result @{tmp_path}/result")
+    assert (await cluster.client.tasks.get(claim["task_id"])).result == data
+
+
 async def test_a_task_is_claimed_and_completed_once(cluster: LocalCluster, coord: Coord) -> None:
     assert (await coord("task claim"))[0] == NOTHING_TO_DO
     first, second = [(await cluster.client.tasks.submit("default", b"x")).task_id for _ in "12"]
