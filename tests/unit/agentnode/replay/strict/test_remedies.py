@@ -125,6 +125,37 @@ async def exception_data(ctx, fixed):
         return error.response.json()
 
 
+async def locking(ctx, in_run):
+    async with (ctx.lock if in_run else ctx.client.locks.lock)("door"):
+        return "ok"
+
+
+@following("ctx.client.locks.lock within the step")
+async def lock_in_a_step(ctx, fixed):
+    return await ctx.step(locking, ctx, not fixed)
+
+
+@following("use ctx.lock in the handler")
+async def lock_moved_out_of_a_step(ctx, fixed):
+    return await (locking(ctx, True) if fixed else ctx.step(locking, ctx, True))
+
+
+@following("Pass the grant to the step")
+async def lock_token(ctx, fixed):
+    def write(grant):
+        return accept(grant.fence)
+
+    async with ctx.lock("door") as grant:
+        return await (ctx.step(write, grant) if fixed else ctx.step(accept, grant.fencing_token))
+
+
+@following("Use ctx.lock, which belongs to the run")
+async def session_lock(ctx, fixed):
+    async with (ctx.lock if fixed else ctx.client.locks.lock)("door"):
+        await ctx.sleep(10_000)
+        return await ctx.step(accept)
+
+
 @pytest.mark.parametrize(("program", "advice"), REMEDIES)
 async def test_the_remedy_works(app, program, advice):
     async def work(ctx, fixed):
