@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from typing import Any, Final
 
 import pydantic_core
@@ -17,6 +18,7 @@ _BILLED: Final = re.compile(
     r"|rawPredict|streamRawPredict|predict|predictLongRunning)$"
     r"|/model/(?P<bedrock>.+)/invoke(?:-with-response-stream)?$"
 )
+BEDROCK_PATH: Final = re.compile(r"/model/[^/]+/(?:converse|invoke)\b")
 _PROMPT_FIELDS: Final = frozenset(
     {"messages", "input", "prompt", "contents", "content", "requests", "previous_response_id"}
     | {"instances", "file", "image"}
@@ -25,10 +27,26 @@ _PROMPT_FIELDS: Final = frozenset(
 
 def model_call_in(request: Any) -> tuple[str, str, dict[str, Any]] | None:
     """Return the endpoint, model and body of an httpx request, or None if it is no model call."""
-    found = _BILLED.search(request.url.path)
+    return _model_call(request.url.path, lambda: body_of(request))
+
+
+def is_model_call(request: Any = None, url: object = None, *_: object, **options: Any) -> bool:
+    """Takes an httpx request, or the method, URL and options that urllib3 or aiohttp is given."""
+    if hasattr(request, "url"):
+        return model_call_in(request) is not None
+    path, data = str(url).partition("?")[0], options.get("body") or options.get("data") or b""
+    try:
+        found = _model_call(path, lambda: options.get("json") or _parse(data))
+    except (TypeError, ValueError):  # the body is a stream, or not JSON
+        found = None
+    return bool(found or BEDROCK_PATH.search(path))
+
+
+def _model_call(path: str, read: Callable[[], object]) -> tuple[str, str, dict[str, Any]] | None:
+    found = _BILLED.search(path)
     if found is None or found["google"] == "count-tokens":
         return None
-    if not isinstance(body := body_of(request), dict):
+    if not isinstance(body := read(), dict):
         return None
     # Other APIs have such paths too, but do not name a model.
     model = found["google"] or found["bedrock"] or body.get("model")

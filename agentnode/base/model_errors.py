@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from agentnode.base.model_apis import model_call_in
+from agentnode.base.model_apis import BEDROCK_PATH, model_call_in
 from agentnode.errors import StepFailedError
 
 # An error in the middle of a stream has no HTTP status of its own, only one of these codes.
@@ -19,10 +19,12 @@ OVERLOAD_CODES: Final = (
     "throttlingException",
 )
 _INCIDENT_CODES: Final = (*OVERLOAD_CODES, "api_error", "server_error", "internalServerException")
-_INCIDENT_STATUSES: Final = (500, 502, 503, 504, *range(520, 530))
+GATEWAY_STATUSES: Final = (502, 504, *range(520, 529))  # the model may still have answered
+_INCIDENT_STATUSES: Final = (500, 503, 529, *GATEWAY_STATUSES)
 # A read timeout is missing, because a long answer would exceed it, and be billed, on every try.
 _CONNECTION_ERRORS: Final = frozenset(
     {"NetworkError", "ConnectTimeout", "RemoteProtocolError", "ConnectionError"}
+    | {"ConnectionClosedError"}
 )
 _PACKAGES: Final = ("openai.", "anthropic.", "google.genai.", "pydantic_ai.", "groq.", "mistralai.")
 _BEDROCK_OPERATIONS: Final = ("Converse", "InvokeModel")
@@ -52,6 +54,7 @@ def _is_of_model_call(error: Any) -> bool:
         with suppress(RuntimeError, AttributeError):  # it has no request
             return model_call_in(error.request) is not None
     is_of_bedrock = str(vars(error).get("operation_name")).startswith(_BEDROCK_OPERATIONS)
+    is_of_bedrock |= is_from(error, "botocore.") and BEDROCK_PATH.search(str(error)) is not None
     return is_of_bedrock or is_from(error, *_PACKAGES)
 
 

@@ -7,6 +7,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
+from agentnode.base.model_apis import is_model_call
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.execution.run import Run
 from coord.client.primitives.observers import on_grant
@@ -47,9 +48,9 @@ def checking_requests(send: Any) -> Any:
     """Wrap the method that sends an HTTP request, so that the current run can stop the request.
     This must enclose any wrapper that would count the request as sent."""
 
-    def wrapper(client: Any, request: Any) -> Any:
+    def wrapper(client: Any, *args: Any, **options: Any) -> Any:
         if (context := current_handler.get()) is not None:
-            context._run.rules.before_request(request)
-        return send(client, request)
+            context._run.rules.before_request(partial(is_model_call, *args, **options))
+        return send(client, *args, **options)
 
     return wrapper

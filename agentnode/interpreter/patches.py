@@ -10,9 +10,8 @@ import threading
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future
-from types import (
-    FrameType,
-)
+from importlib.machinery import ModuleSpec, PathFinder
+from types import FrameType, ModuleType
 from typing import Any, Final
 
 from agentnode.interpreter.functions import captured_names, cells_of
@@ -22,6 +21,10 @@ _WAITING: Final = ("concurrent.futures._base", "queue")
 # httpx calls this for each request on the wire. A wrapper around the public `send` would change how
 # the `openai` client reads all responses, even outside handlers.
 _SEND: Final = "_send_single_request"
+_OTHER_CLIENTS: Final = {
+    "urllib3": ("HTTPConnectionPool", "urlopen"),  # boto3 and requests use it
+    "aiohttp": ("ClientSession", "_request"),
+}
 
 _Wrap = Callable[[Any], Any]
 _wrapped: Final[set[tuple[type, str, str]]] = set()
@@ -49,6 +52,34 @@ def wrap_http_clients(blocking: _Wrap, asynchronous: _Wrap) -> None:
             kind = getattr(library, name, None)
             if isinstance(kind, type) and hasattr(kind, _SEND):  # a test may have replaced it
                 _wrap_once(kind, _SEND, wrap)
+
+
+def wrap_all_http_clients(wrap: _Wrap) -> None:
+    """Wrap `urllib3` and `aiohttp` too, and any of the four libraries that is imported later."""
+    _watch_imports(wrap)
+    wrap_http_clients(wrap, wrap)
+    for library, (name, method) in _OTHER_CLIENTS.items():
+        kind = getattr(sys.modules.get(library), name, None)
+        if isinstance(kind, type) and hasattr(kind, method):
+            _wrap_once(kind, method, wrap)
+
+
+@functools.cache
+def _watch_imports(wrap: _Wrap) -> None:
+    def load(execute: Callable[[ModuleType], None], module: ModuleType) -> None:
+        execute(module)
+        wrap_all_http_clients(wrap)
+
+    class Finder:
+        def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
+            is_watched = name in ("httpx", "httpx2", *_OTHER_CLIENTS)
+            spec = PathFinder.find_spec(name, path, target) if is_watched else None
+            if spec and spec.loader:
+                wrap_methods(spec.loader, exec_module=load)
+            return spec
+
+    if PathFinder in sys.meta_path:  # other finders keep their precedence
+        sys.meta_path.insert(sys.meta_path.index(PathFinder), Finder())
 
 
 def is_wrapped_http_client(client: object) -> bool:

@@ -53,7 +53,7 @@ from agentnode.handler.registry import (
 )
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
-from agentnode.interpreter.patches import wrap_http_clients
+from agentnode.interpreter.patches import wrap_all_http_clients
 from agentnode.replay.calls.generated import read_stably, read_stably_blocking
 from agentnode.replay.choosing import follows_strict_rules, rule_set
 from agentnode.replay.execution.branches import HANDLER_THREAD
@@ -182,7 +182,7 @@ def note_handlers(registry: Registry) -> None:
 def run_handler(handler: Handler, run: Run) -> Coroutine[Any, Any, Outcome]:
     """Run one attempt of a handler: see `Runner.run`."""
     if handler.strict:
-        wrap_http_clients(checking_requests, checking_requests)
+        wrap_all_http_clients(checking_requests)
     return (_run_coroutine if handler.is_async else _run_in_thread)(handler, run)
 
 

@@ -60,7 +60,7 @@ class Rules(ABC):
     def is_behind(self) -> bool:
         """Return whether an earlier run got further than this one has."""
 
-    def before_request(self, request: Any) -> None:
+    def before_request(self, is_model_call: Callable[[], bool]) -> None:
         """Note that the caller is about to send an httpx request. Raises the suspension of a run
         that may not send it."""
 

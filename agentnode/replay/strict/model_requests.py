@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import takewhile
-from typing import Any, Final
+from typing import Final
 
-from agentnode.base.model_apis import model_call_in
 from agentnode.interpreter.coroutines import suspended_frames
 from agentnode.interpreter.stack import module_of, running_frames, site_of
 from agentnode.replay.execution.run import Run
@@ -18,10 +18,10 @@ _REMEDY: Final = (
 )
 
 
-def check_request(run: Run, request: Any, package: str) -> str:
+def check_request(run: Run, is_model_call: Callable[[], bool], package: str) -> str:
     """Warn if the handler sends a model request outside a step, and return the reason for parking a
     replay that would repeat it. Return "" for any other request. `package` is the handler's."""
-    if run.is_in_step() or not run.is_in_handler or model_call_in(request) is None:
+    if run.is_in_step() or not run.is_in_handler or not is_model_call():
         return ""
     what = f"the model request at {_site(run, package)} is outside a step"
     run.warn_once(

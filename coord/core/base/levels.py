@@ -120,6 +120,7 @@ new level. The level never goes down.
               the locks of named workspaces survive a restore;
               deleting a named blob needs a role in its namespace;
               a reader can be deadlocked through a writer that is not the first in the queue;
+              a rejected model request with input tokens is booked as unknown, without a charge;
               runs can be paused, and can register cleanups;
               runs are pinned to releases, and operators move them between releases
 

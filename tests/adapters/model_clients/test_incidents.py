@@ -16,9 +16,10 @@ needs_extra("model-tests", "langgraph", "openai-agents", "pydantic-ai")
 import anthropic
 import httpx2
 import openai
-from botocore.exceptions import EventStreamError
+from botocore.exceptions import ConnectionClosedError, EndpointConnectionError, EventStreamError
 
-from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
+from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, current_context
+from coord.client import LimitBudget
 from coord.integrations.usage import metered, overloaded
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import CLAUDE, GPT, WAYS
@@ -57,7 +58,36 @@ async def test_no_attempt_is_used_and_lost_requests_are_unknown(cluster, way):
     assert (await handle.result(), len(provider.requests)) == (TEXT, 7)
     assert (await cluster.client.tasks.get(handle.task_id)).overloads == 6
     await cluster.advance(10)
-    assert (await cluster.client.history.cost()).total.unknown_calls == 2
+    assert (await cluster.client.history.cost()).total.unknown_calls == 5
+
+
+async def test_gateway_errors_are_unknown_but_use_up_no_budget(cluster):
+    await cluster.client.limits.set("tokens", budget=LimitBudget(200))
+    ways = Provider(502, 504, 524, 500, "ok").ways()
+
+    async def work(ctx: Context):
+        return await ways.ask(ctx, "gemini", "Hi")
+
+    assert await (await start(cluster, work)).result(timeout_ms=600_000) == TEXT
+    await cluster.advance(10)
+    total = (await cluster.client.history.cost()).total
+    assert (total.unknown_calls, total.rejected_calls) == (3, 1)
+    assert (await cluster.client.limits.get("tokens")).spent == 120
+
+
+@pytest.mark.parametrize("kind", [ConnectionClosedError, EndpointConnectionError])
+@pytest.mark.parametrize(("path", "state"), [("model/m/converse", "COMPLETED"), ("bucket", "DEAD")])
+async def test_a_lost_connection_of_boto3_counts_only_for_a_model(cluster, kind, path, state):
+    async def ask():
+        if current_context().attempt < 5:
+            raise kind(endpoint_url=f"{BASE_URL}/{path}")
+
+    async def work(ctx: Context):
+        await ctx.step(ask)
+
+    handle = await start(cluster, work)
+    await cluster.advance(30)
+    assert (await handle.status()).name == state
 
 
 async def test_each_step_of_an_unmetered_client_gets_ten_minutes(cluster):

@@ -339,8 +339,8 @@ class StrictRules(Rules):
             judge = self.gate.judge_of("" if step is None else scope_mark(step.slot.scope))
             return judge is not None and judge.is_behind
 
-    def before_request(self, request: Any) -> None:
-        reason = check_request(self._run, request, self.application.package)
+    def before_request(self, is_model_call: Callable[[], bool]) -> None:
+        reason = check_request(self._run, is_model_call, self.application.package)
         if reason and not self.parking.is_kept(reason):
             with self._run.lock:
                 judge = self.gate.judge_of("")
