@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -18,8 +19,11 @@ from agentnode.base.work.commands import Command
 from agentnode.base.work.loops import tracked_call as tracked_call  # noqa: PLC0414
 from agentnode.errors import PermanentError
 from agentnode.handler.base_context import BaseContext
+from agentnode.handler.nondeterminism.mutations import outer_changes
+from agentnode.handler.nondeterminism.names import Function
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.handler.workspaces import FileSnapshot, adopt_files
+from agentnode.interpreter.source import definition_of
 from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
 from agentnode.replay.execution.dry_run import DryRun
@@ -30,6 +34,7 @@ from agentnode.replay.journal.inputs.capture import Describe as Describe  # noqa
 from agentnode.replay.journal.inputs.capture import with_input as with_input  # noqa: PLC0414
 from agentnode.replay.journal.lease_paths import moved as moved  # noqa: PLC0414
 from agentnode.replay.journal.lease_paths import portable as portable  # noqa: PLC0414
+from agentnode.replay.strict.application import is_library
 from agentnode.replay.strict.data import Reader, UnusableError
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
@@ -72,6 +77,21 @@ def observe(ctx: BaseContext, name: str, describe: Describe) -> EndCall | None:
 def warn_once(ctx: BaseContext, subject: str, text: str) -> None:
     """See `Run.warn_once`."""
     ctx._run.warn_once(subject, text)
+
+
+def warn_of_state(ctx: BaseContext, tool: Any, *, home: str) -> None:
+    """Warn if the source of a tool or a node shows state that belongs in `home`. This is no error,
+    because the variable may be a cache."""
+    if not is_strict(ctx) or not inspect.isfunction(tool) or is_library(str(tool.__module__), ""):
+        return
+    if (definition := definition_of(tool)) is not None:
+        for name, line in outer_changes(function := Function(definition, tool)):
+            text = (
+                f"{function.file}:{line}: {tool.__name__!r} changes the variable {name!r}, which is"
+                f" not recorded, so a resumed run can lose the change. Keep that data in {home},"
+                " unless it is only a cache or a statistic"
+            )
+            warn_once(ctx, f"variable {name}", text)
 
 
 def doubt(ctx: BaseContext, subject: str, text: str) -> None:

@@ -61,6 +61,26 @@ def mutations_of(step: Function, given: Given, application: Application) -> list
     ]
 
 
+def outer_changes(function: Function) -> Iterator[tuple[str, int]]:
+    """Yield the name and line of each global or captured variable that a function's own body
+    assigns, or whose list, dict or set it changes."""
+    for node in function.nodes:
+        root = None
+        match node:
+            case ast.Global():
+                yield from ((one, node.lineno) for one in node.names if function.binder_of(one))
+            case ast.Name(ctx=ast.Store()) if function.captures(node.id):
+                yield node.id, node.lineno
+            case ast.Attribute() if node.attr in _ALWAYS_CHANGE | _MAY_CHANGE:
+                root = node.value
+            case ast.Attribute() | ast.Subscript() if not isinstance(node.ctx, ast.Load):
+                root = node.value
+        while isinstance(root, ast.Attribute | ast.Subscript):
+            root = root.value
+        if isinstance(root, ast.Name) and type(function.resolve(root)).__name__ in _CONTAINERS:
+            yield root.id, root.lineno
+
+
 class _Search:
     def __init__(self, step: Function, given: Given, application: Application) -> None:
         self._step, self._given, self._application = step, given, application

@@ -11,7 +11,7 @@ import hashlib
 import inspect
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from itertools import islice
 from types import CodeType, FunctionType, MethodType, ModuleType
@@ -41,9 +41,12 @@ class Fingerprint(TypedDict):
 _known: WeakKeyDictionary[Any, Fingerprint] = WeakKeyDictionary()
 
 
-def fingerprint_of(graph: Any, source: str) -> Fingerprint:
+def fingerprint_of(
+    graph: Any, source: str, check: Callable[[Any], None] | None = None
+) -> Fingerprint:
     """Return a graph's fingerprint as of its first use, before its nodes have changed any data.
-    `source` stands for the code that runs the graph."""
+    `source` stands for the code that runs the graph. That first use calls `check` with each
+    function that the nodes refer to."""
     if graph not in _known:
         digest, counts = hashlib.sha256(), Counter[str]()
         for name, node in sorted(graph.nodes.items()):
@@ -51,6 +54,8 @@ def fingerprint_of(graph: Any, source: str) -> Fingerprint:
             for one in islice(_reachable(node.bound), _MAX_OBJECTS):
                 if one is interrupt:
                     counts[name] += 1
+                elif check is not None and type(one) is FunctionType:
+                    check(one)
                 elif type(one) in _SCALARS:
                     digest.update(ascii(one).encode())
         _known[graph] = {"digest": digest.hexdigest()[:16], "interrupts": dict(counts)}

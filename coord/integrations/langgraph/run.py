@@ -19,6 +19,7 @@ from typing import Any, Final, get_args
 from langchain_core.messages import AIMessage, BaseMessage
 from langchain_core.runnables.config import merge_configs
 from langgraph.errors import is_invalid_resume
+from langgraph.store.memory import InMemoryStore
 from langgraph.types import Command, StreamMode
 
 from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
@@ -36,6 +37,8 @@ from agentnode.handler.adapters import (
     records_inputs,
     resume_by_node,
     source_of,
+    warn_of_state,
+    warn_once,
     was_parked,
     with_input,
 )
@@ -108,7 +111,8 @@ async def run_graph(
         raise PermanentError(
             "run_graph needs the context of an async handler as its first argument"
         )
-    graph, code = _checked(graph), fingerprint_of(graph, source_of(ctx))
+    check = partial(warn_of_state, ctx, home="the graph's state")
+    graph, code = _checked(graph), fingerprint_of(graph, source_of(ctx), check)
     modes = [stream_mode] if isinstance(stream_mode, str) else list(stream_mode)
     if not set(modes) <= set(known_modes := get_args(StreamMode)):
         raise PermanentError(f"stream_mode must be among {known_modes}, not {stream_mode!r}")
@@ -223,6 +227,8 @@ class _Run:
         return {"answers": answers} if self.turns else {"input": self.input}
 
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
+        if isinstance(self.graph.store, InMemoryStore):
+            warn_once(self.ctx, "store", "a restart empties an InMemoryStore: use CoordStore()")
         if self.owns_thread:
             await self.graph.checkpointer._set_owned(self.thread, owned=True)
         resume_by_node(self.ctx, partial(current_node, self.ctx))

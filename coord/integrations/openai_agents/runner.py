@@ -50,8 +50,8 @@ class Audience(ABC):
 
 
 async def run_agent(
-    agent: Agent[Any],
-    input: str | list[Any],  # noqa: A002 - as in `Runner.run`
+    agent: Agent[Any] | None = None,
+    input: str | list[Any] | None = None,  # noqa: A002 - as in `Runner.run`
     *,
     session: CoordSession | None = None,
     budget: Budgets = None,
@@ -76,6 +76,9 @@ async def run_agent(
     A tool call that needs an approval suspends the task. `on_approval` gets an `ApprovalRequest`,
     and should pass it on to a person. After `approval_timeout_ms`, the call is rejected.
     """
+    agent = options.pop("starting_agent", None) if agent is None else agent  # the SDK's name
+    if agent is None or input is None:
+        raise TypeError("run_agent needs an agent and an input")
     ctx = async_context("run_agent")
     if ctx is None:
         raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")

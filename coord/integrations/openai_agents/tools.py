@@ -20,6 +20,7 @@ from agents.agent_tool_state import get_agent_tool_state_scope, peek_agent_tool_
 from agents.usage import deserialize_usage, serialize_usage
 
 from agentnode import PermanentError
+from agentnode.handler.adapters import warn_of_state
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import approvals, outputs
 from coord.integrations.openai_agents.errors import passing_errors_on
@@ -86,6 +87,7 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
 
 async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, Any]:
     """Call a tool, and return the record of the call."""
+    warn_of_state(run.steps.ctx, inspect.unwrap(tool), home="the run's `context`")
     # An agent that runs as a tool adds its usage to the context of the call.
     shared, own = context.usage, Usage()
     context.usage = own

@@ -25,9 +25,10 @@ from pydantic_ai.durable_exec import (
 from pydantic_ai.exceptions import ApprovalRequired
 from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
 from pydantic_ai.models import Model
+from pydantic_ai.toolsets import FunctionToolset
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
-from agentnode.handler.adapters import is_strict, note_framework, only_calls_model
+from agentnode.handler.adapters import is_strict, note_framework, only_calls_model, warn_of_state
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
@@ -119,6 +120,9 @@ class CoordDurability(BaseDurabilityCapability[Any]):
         note_framework(task, "pydantic_ai", "pydantic_graph")
         identity = inputs.identity_of(ctx) | arguments.of(ctx) if is_strict(task) else {}
         steps = await AgentSteps.begin(task, self.name, ctx.prompt, **identity)
+        for toolset in ctx.agent.toolsets:
+            for tool in toolset.tools.values() if isinstance(toolset, FunctionToolset) else ():
+                warn_of_state(task, tool.function, home="the run's `deps`")
         token = _run.set(Approvals(steps))
         try:
             with replay_scope():
