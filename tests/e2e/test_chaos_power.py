@@ -29,6 +29,18 @@ pytestmark = [
     pytest.mark.skipif(not can_mount_images(), reason=f"needs {DISK_IMAGES}"),
 ]
 ONE_NODE = ("--nodes", "1", "--workload", "set", "--nemesis", "fs-power-cut", "--seed", "1")
+# Only a segment's header is synced, so the node restarts without noticing the loss.
+UNSYNCED_LOG = """
+import os
+
+def sync(descriptor, real=os.fdatasync, seen=set()):
+    path = os.readlink(f"/proc/self/fd/{descriptor}")
+    if not (path.endswith(".wal") and path in seen):
+        real(descriptor)
+    seen.add(path)
+
+os.fdatasync = sync
+"""
 
 
 def mounts_and_devices(directory):
@@ -141,8 +153,8 @@ async def test_cuts_during_snapshots_compaction_and_large_values(
 
 
 @pytest.mark.long
-def test_a_run_without_syncs_is_invalid(tmp_path, monkeypatch):
-    (tmp_path / "sitecustomize.py").write_text("import os\nos.fsync = os.fdatasync = id\n")
+def test_a_run_with_an_unsynced_log_is_invalid(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(UNSYNCED_LOG)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     run = ChaosRun(tmp_path, *ONE_NODE, "--faults", "1")
     code, printed = run.wait()
