@@ -35,6 +35,7 @@ _CHAT: Final = (
     " step with history=, and return its history and the state of its tools: see"
     " docs/guides/frameworks/model-clients.md"
 )
+_CHATS_LEVEL: Final = 12  # older workers park a run that has such a record
 _CHECKPOINT: Final = "a checkpoint"
 
 
@@ -93,6 +94,8 @@ class StrictChecks(Checks):
         """An effect has happened, so its outcome is recorded together with the mistake."""
         if isinstance(what, list):  # this is a mistake only if a replay uses the chat again
             self._run.warn_once(_CHAT, reason := _CHAT.format(call))
+            if self._run.held.claim.feature_level < _CHATS_LEVEL:
+                return ()
             return [Aside.CHANGES.item(slot, json.dumps([what, None, reason]).encode())]
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
