@@ -553,7 +553,7 @@ def test_imports_follow_the_arrows() -> None:
 
 def depth(package: str, module: str) -> int:
     """Return the position of a module in the order of its package's folders."""
-    if module in ENTRY_POINTS:
+    if module in ENTRY_POINTS and package in (module, module.rpartition(".")[0]):
         return -1
     order, folder = FOLDER_ORDER[package], module.removeprefix(f"{package}.").split(".")[0]
     of_loose_modules = "base" if "base" in order else order[-1]
