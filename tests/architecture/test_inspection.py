@@ -29,6 +29,7 @@ PUBLIC = {
 # Python's own extension points need no inspection, but they affect the user's process.
 HOOKS = re.compile(r"\b(addaudithook|meta_path|register_at_fork|set_task_factory|setrlimit)\b")
 LISTED_HOOKS = {
+    "agentnode.interpreter.patches": {"meta_path"},
     "agentnode.releases.main": {"addaudithook", "meta_path"},
     "agentnode.replay.execution.branches": {"set_task_factory"},
     "agentnode.runners.forks": {"register_at_fork"},
