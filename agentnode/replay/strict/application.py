@@ -54,17 +54,21 @@ class Application:
         handler captures, leads to it through dictionaries and the application's own objects."""
         return any(self.outside(set(map(id, wanted))))
 
-    def outside(self, ids: set[int]) -> Iterator[int]:
-        """Yield those of the IDs whose objects are outside the run."""
+    def outside(self, ids: set[int], *, in_lists: bool = False) -> Iterator[int]:
+        """Yield those of the IDs whose objects are outside the run. `in_lists` also searches the
+        lists of objects, which may be a shared table or only a log of what runs have made."""
         yield from ids.intersection(map(id, tuple(_found_outside)))
         todo, seen = deque([self.handler, *self._namespaces()]), dict[int, object]()
         while todo and ids:
             if id(one := todo.popleft()) in ids:
-                _found_outside.append(one)
+                if not in_lists:
+                    _found_outside.append(one)
                 yield id(one)
             if type(one) not in _LEAVES and id(one) not in seen:
                 seen[id(one)] = one
                 todo += self._parts_of(one)
+                if in_lists and type(one) is list and one and type(one[0]) not in _LEAVES:
+                    todo += one
 
     def variables(self) -> Iterator[Any]:
         """Yield the values of the global variables, and of those that the handler captures."""

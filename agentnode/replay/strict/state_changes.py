@@ -105,12 +105,12 @@ class Snapshot:
             keys = [self._encode(key, path, new) for key in removed]
             found.append([digest(path, 16), keys, self._encode_parts(holder, added, path, new)])
         holders = {id(one[0]) for one in changed}
-        outside = {*self._application.outside(holders | new.keys()), *self._application.copies}
-        if holders & outside:
+        if holders & self._application.copies.keys() or any(self._application.outside(holders)):
             raise TypeError(
                 "the changed object outlives the run. Create the run's state in the handler, and"
                 " let tools reach a shared store or cache as a global variable instead"
             )
+        outside = {*self._application.outside(set(new), in_lists=True), *self._application.copies}
         return [found, [number for one, number in new.items() if one in outside]]
 
     def undo(self) -> None:

@@ -22,6 +22,7 @@ from tests.support.tool_agents import pydantic, result_of, start
 
 pytestmark = pytest.mark.slow
 ORDERS = {"first": {"state": "open"}}
+ROWS = [{"state": "open"}]
 MORNING = datetime(2030, 1, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 
 
@@ -66,9 +67,10 @@ async def test_a_replay_has_the_change(cluster, name):
     assert await result_of(cluster, program) == repr(await program())
 
 
-async def test_a_change_that_would_miss_a_global_object_is_refused(cluster):
+@pytest.mark.parametrize("find", [lambda: ORDERS["first"], lambda: ROWS[0]], ids=["dict", "list"])
+async def test_a_change_that_would_miss_a_global_object_is_refused(cluster, find):
     def change(orders):
-        orders[0].update(state="cancelled") if orders else orders.append(ORDERS["first"])
+        orders[0].update(state="cancelled") if orders else orders.append(find())
 
     with pytest.raises(TaskFailedError, match="outlives the run"):
         await result_of(cluster, program_of(list, change, script="find|cancel"))
