@@ -38,7 +38,7 @@ nav:
           - guides/run-and-serve.md
           - guides/large-values.md
           - guides/commands.md
-      - guides/cleanup-and-pause.md
+          - guides/cleanup-and-pause.md
           - guides/workspaces.md
           - guides/failed-runs.md
           - guides/streaming.md
