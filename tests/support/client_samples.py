@@ -236,6 +236,14 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("tasks.set_priority", task_id, -1) is TaskState.READY
 
 
+@sample("tasks.find")
+async def _(face: Face, _: Cluster) -> None:
+    queue, _ = await face.submitted()
+    assert await face.call("tasks.find", queue, "order-7") is None
+    task = await face.call("tasks.submit", queue, b"in", idempotency_key="order-7")
+    assert await face.call("tasks.find", queue, "order-7") == task.task_id
+
+
 @sample("tasks.pause")
 async def _(face: Face, _: Cluster) -> None:
     _, task_id = await face.submitted()

@@ -16,7 +16,7 @@ from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import interrupt
 
 from agentnode import Agent, Context
-from agentnode.replay.journal.inputs import observed
+from agentnode.replay.calls import observed
 from coord.integrations.langgraph import run_graph
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
