@@ -143,8 +143,6 @@ def pytest_terminal_summary(terminalreporter, config):
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     skip = pytest.mark.skip(reason="full-length test; run with --long")
     for item in items:
-        if item.get_closest_marker("gate") is not None:
-            item.add_marker("slow")
         if item.get_closest_marker("long") is not None and not config.getoption("--long"):
             item.add_marker(skip)
 

@@ -119,7 +119,7 @@ agent.run(job, sys.argv[2] != "worker started")
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["ValueError: red", "worker started"])
 def test_a_script_loads_structlog_for_its_first_visible_event(tmp_path, event):
     (script := tmp_path / "app.py").write_text(QUIET_RUN, encoding="utf-8")

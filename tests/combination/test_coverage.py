@@ -67,7 +67,7 @@ def test_parts_have_distinct_names_and_refer_to_existing_ones():
             assert reason
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("origin", "feature"),
     [pair for pair in IMPOSSIBLE if pair[0] in ORIGINS and pair[1] in FEATURES],

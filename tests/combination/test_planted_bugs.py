@@ -207,7 +207,7 @@ def test_every_law_has_a_planted_bug():
     assert BUGS.keys() == LAWS.keys()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("law", BUGS)
 async def test_a_law_catches_its_bug(law, monkeypatch):
     case, target, bug = BUGS[law]

@@ -79,7 +79,6 @@ class Site:
             return json.loads(await self.client.tasks.result(task_id, timeout_ms=60_000))
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     "commit",
     [
@@ -101,7 +100,6 @@ async def test_old_and_new_workers_continue_a_kept_run(releases, commit, tmp_pat
         assert await site.result_on(NEW, "friendly.py", second) == "a brief reply"
 
 
-@pytest.mark.gate
 async def test_nothing_changes_without_confirmation(tmp_path):
     async with local_node() as node, Client(node.address) as client:
         site = Site(node, client, tmp_path)
@@ -118,7 +116,6 @@ async def test_nothing_changes_without_confirmation(tmp_path):
         assert (code, out.splitlines()[-1]) == (0, "1 task resolved")
 
 
-@pytest.mark.gate
 async def test_a_cluster_at_an_older_level_refuses(tmp_path, monkeypatch):
     monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.lead", lambda _: None)
     async with local_node() as node, Client(node.address) as client:

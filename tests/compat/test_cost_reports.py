@@ -13,7 +13,7 @@ from tests.support.old_build import NEW, RELEASES, Build
 from tests.support.rpc import local_node
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_the_commands_work_on_a_released_node(
     releases: dict[str, Build], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -31,7 +31,7 @@ def test_the_commands_work_on_a_released_node(
         cluster.down(grace_ms=0)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_released_command_gets_no_group_without_calls(releases: dict[str, Build]) -> None:
     async with local_node() as node, Client(node.address) as client:
         await client.tasks.submit("q", b"")

@@ -71,7 +71,7 @@ async def both(etcd: str) -> AsyncIterator[tuple[grpc.aio.Channel, grpc.aio.Chan
 
 @needs_etcd
 @pytest.mark.parametrize("seed", [1, 2])
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_requests_at_random(etcd: str, seed: int) -> None:
     draws = Draws(seed)
     refused = 0
@@ -88,7 +88,7 @@ async def test_requests_at_random(etcd: str, seed: int) -> None:
     assert draws.revision > 0.2 * CALLS
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @needs_etcd
 @pytest.mark.parametrize(
     ("seed", "calls"),
@@ -130,7 +130,7 @@ def puts_and_deletes(call: Call) -> bool:
     return "request_put" in text and "request_delete_range" in text
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @needs_etcd
 async def test_the_protocol_of_watches(etcd: str) -> None:
     async def play(channel: grpc.aio.Channel) -> list[Any]:
@@ -215,7 +215,7 @@ SAME: dict[str, Call] = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @needs_etcd
 async def test_requests_at_the_edges(etcd: str) -> None:
     async with both(etcd) as (theirs, ours):
@@ -225,7 +225,7 @@ async def test_requests_at_the_edges(etcd: str) -> None:
             assert await ask(ours, call) == await ask(theirs, call), name
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @needs_etcd
 async def test_a_store_that_was_never_written(etcd: str) -> None:
     """Like kube-apiserver, this lists the keys and watches from the revision of that list."""
@@ -292,7 +292,7 @@ ETCD_ENDS: dict[str, tuple[Call, str, str]] = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @needs_etcd
 async def test_what_differs_on_purpose(etcd: str) -> None:
     async with both(etcd) as (theirs, ours):
@@ -304,7 +304,7 @@ async def test_what_differs_on_purpose(etcd: str) -> None:
             assert await ask(theirs, call) != answer, f"{name} does not differ any more"
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_what_would_end_etcd_3_4_is_refused() -> None:
     async with local_node() as node:
         for name, (call, code, text) in ETCD_ENDS.items():

@@ -74,7 +74,6 @@ def raised_at(*levels: int, long: bool = True) -> object:
     return pytest.param(levels, marks=marks, id="-".join(map(str, dict.fromkeys(levels))))
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     "levels",
     [

@@ -14,7 +14,6 @@ from tests.support.old_build import NEW, RELEASES
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.gate
 async def test_old_and_new_nodes_forward_steps_to_each_other(tmp_path, monkeypatch, releases):
     avoid_the_leader(monkeypatch)
     old = releases[RELEASES["0.4.0"]]

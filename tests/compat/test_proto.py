@@ -122,7 +122,7 @@ def test_planted_breaks_are_caught(released: Path, tmp_path: Path) -> None:
     assert [words for _, words in breaks.values() if words not in said] == []
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("language", "file"),
     [

@@ -67,7 +67,6 @@ def differing(found: dict[str, str], expected: dict[str, str]) -> list[str]:
     return [step for step, digest in found.items() if digest != expected[step]]
 
 
-@pytest.mark.gate
 def test_every_step_gives_the_same_state(release: Build, expected: dict[str, str]) -> None:
     found = digests(NEW, release)
     assert len(found) == len(expected) > 3_000

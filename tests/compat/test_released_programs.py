@@ -148,7 +148,7 @@ def returns_another_value(method: Method) -> Method:
     return call
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "plant", "name", "symptom"),
     [

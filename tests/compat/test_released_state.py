@@ -32,7 +32,6 @@ async def wallet(ctx: Context, state: Wallet = Wallet()) -> None:
 """
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     "commit",
     [

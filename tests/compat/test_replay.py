@@ -70,13 +70,11 @@ def same_from(index: int, found: Found, expected: Found) -> None:
     assert first is None, f"entry {first}: {found[first or '']}, expected {wanted[first or '']}"
 
 
-@pytest.mark.gate
 def test_the_release_runs_its_own_code(old: Build) -> None:
     script = "import coord.core.machine as machine; print(machine.__file__)"
     assert old.run("-c", script).startswith(f"{old.root}/")
 
 
-@pytest.mark.gate
 def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None:
     """Every kind of command, and the refusals that depend on state."""
     kinds = {kind for kind in recording.counts if kind.isupper()}
@@ -103,7 +101,6 @@ def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None
     assert sum("digest" in result for result in recording.found.values()) >= 12
 
 
-@pytest.mark.gate
 def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
     starts = (0, *recording.snapshots)
     found = replayed(NEW, *(recording.folder / str(at) for at in starts))
@@ -111,7 +108,6 @@ def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
         same_from(at, results, recording.found)
 
 
-@pytest.mark.gate
 def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Recording, old: Build) -> None:
     """The values of the load are small, so the threshold is lowered."""
     if old.level >= VALUES_LEVEL:

@@ -64,7 +64,7 @@ def test_the_dashboard_is_up_to_date() -> None:
     assert stored == json.loads(gen_grafana.dashboard()), "run python -m scripts.lib.gen_grafana"
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
 def test_promtool_accepts_the_rules_and_the_guides_configuration(tmp_path: Path) -> None:
     shutil.copytree(FOLDER, tmp_path, dirs_exist_ok=True)

@@ -236,7 +236,7 @@ async def install(kubernetes: Kubernetes) -> Shell:
     return shell
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> None:
     await install(kubernetes)
     (worker,) = only(kubernetes.manifests, "Deployment")["spec"]["template"]["spec"]["containers"]

@@ -44,7 +44,7 @@ async def convert(ctx: Context, text: str) -> str:
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_transfers_continue_when_the_leader_is_killed(cluster: LocalCluster) -> None:
     data = random.Random(1).randbytes(12 * CHUNK_BYTES)
 

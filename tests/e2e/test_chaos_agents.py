@@ -55,7 +55,6 @@ async def finish(client: Client, gate: Path, task_ids: list[str]) -> list[Task]:
     return tasks
 
 
-@pytest.mark.gate
 async def test_a_zombie_commits_nothing_and_killed_agents_lose_their_tasks(
     tmp_path: Path, gate: Path
 ) -> None:

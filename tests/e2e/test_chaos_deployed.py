@@ -62,7 +62,6 @@ async def contents(cluster: ClusterUnderTest, namespace: str = "") -> list[objec
         ]
 
 
-@pytest.mark.gate
 async def test_it_asks_first_tests_that_cluster_and_leaves_only_other_data(tmp_path: Path) -> None:
     out = tmp_path / "out"
     async with running(tmp_path / "cluster", 1) as cluster:

@@ -92,7 +92,6 @@ async def test_a_slow_disk_is_slow(cluster: ClusterUnderTest) -> None:
         assert read_faults(cluster.hardware.folder(node_id))[1].sync_delay_ms == 0
 
 
-@pytest.mark.gate
 async def test_a_full_disk_takes_nothing(cluster: ClusterUnderTest) -> None:
     nemesis = make("disk-full", "all", cluster)
     await nemesis.begin()
@@ -107,7 +106,6 @@ async def test_a_full_disk_takes_nothing(cluster: ClusterUnderTest) -> None:
     await nemesis.end()
 
 
-@pytest.mark.gate
 async def test_a_leader_whose_syncs_fail_stops_itself(cluster: ClusterUnderTest) -> None:
     victim = await ends_its_victim(cluster, nemesis := make("disk-failing", "leader", cluster))
     assert "SyncFailedError" in cluster.log_path(victim).read_text()
@@ -116,7 +114,6 @@ async def test_a_leader_whose_syncs_fail_stops_itself(cluster: ClusterUnderTest)
     assert cluster.state(victim) is ProcessState.RUNNING
 
 
-@pytest.mark.gate
 async def test_a_power_cut_loses_what_was_not_synced(cluster: ClusterUnderTest) -> None:
     victim = await ends_its_victim(cluster, nemesis := make("power-cut", "leader", cluster))
     assert cluster.hardware.notes(victim)[-1].startswith("power lost: 0 of ")
@@ -190,7 +187,6 @@ async def assert_wall_clock(cluster: ClusterUnderTest, ahead_ms: int) -> None:
     assert before_ms - 100 < found_ms < time.time() * 1_000 + 100
 
 
-@pytest.mark.gate
 async def test_a_wall_clock_jumps_and_is_set_right(cluster: ClusterUnderTest) -> None:
     day_ms = 24 * 3_600_000
     nemesis = make("wall-jump", "all", cluster, -day_ms)
@@ -200,7 +196,6 @@ async def test_a_wall_clock_jumps_and_is_set_right(cluster: ClusterUnderTest) ->
     await assert_wall_clock(cluster, ahead_ms=0)
 
 
-@pytest.mark.gate
 async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
     nemesis = make("wall-drift", "all", cluster, 500)
     await nemesis.begin()
@@ -213,7 +208,6 @@ async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
     await assert_wall_clock(cluster, ahead_ms=0)
 
 
-@pytest.mark.gate
 async def test_a_monotonic_clock_jumps(cluster: ClusterUnderTest) -> None:
     ahead_ms = cluster.hardware.ahead_ms
     before = await read_leaders_clock(cluster)
@@ -225,7 +219,6 @@ async def test_a_monotonic_clock_jumps(cluster: ClusterUnderTest) -> None:
     assert cluster.hardware.ahead_ms == ahead_ms + 3 * 10_000
 
 
-@pytest.mark.gate
 async def test_a_monotonic_clock_drifts(cluster: ClusterUnderTest) -> None:
     nemesis = make("monotonic-drift", "all", cluster, 2_000)
     ahead_ms = cluster.hardware.ahead_ms

@@ -90,7 +90,6 @@ async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTe
     assert await writes(cluster)
 
 
-@pytest.mark.gate
 async def test_the_network_is_cut_where_it_says(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     before = await cluster.leader()
@@ -120,7 +119,6 @@ async def test_the_network_is_cut_where_it_says(cluster: ClusterUnderTest) -> No
     assert all(link.condition == CLEAR for link in cluster.links.all())
 
 
-@pytest.mark.gate
 async def test_leadership_moves(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     before = await cluster.leader()
@@ -132,7 +130,6 @@ async def test_leadership_moves(cluster: ClusterUnderTest) -> None:
     await transfer.end()
 
 
-@pytest.mark.gate
 async def test_a_node_that_ends_by_itself_is_noticed(cluster: ClusterUnderTest) -> None:
     os.kill(cluster.pid("n2"), signal.SIGKILL)
     deadline = time.monotonic() + 10

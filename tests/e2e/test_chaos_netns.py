@@ -76,7 +76,6 @@ async def assert_apart(cluster: ClusterUnderTest, *pairs: tuple[str, str]) -> No
     assert found == expected, ways
 
 
-@pytest.mark.gate
 async def test_a_cut_in_one_direction_prevents_connections_in_both(
     cluster: ClusterUnderTest,
 ) -> None:
@@ -86,7 +85,6 @@ async def test_a_cut_in_one_direction_prevents_connections_in_both(
     await assert_apart(cluster)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(("variant", "links"), [("halves", 4), ("one-way", 2), ("bridge", 2)])
 async def test_a_partition_keeps_nodes_apart(
     cluster: ClusterUnderTest, variant: str, links: int
@@ -100,7 +98,6 @@ async def test_a_partition_keeps_nodes_apart(
     await assert_apart(cluster)
 
 
-@pytest.mark.gate
 async def test_an_isolated_leader_is_replaced_and_still_seen_by_the_harness(
     cluster: ClusterUnderTest,
 ) -> None:
@@ -116,7 +113,6 @@ async def test_an_isolated_leader_is_replaced_and_still_seen_by_the_harness(
     await isolate.end()
 
 
-@pytest.mark.gate
 async def test_clients_can_be_cut_off(cluster: ClusterUnderTest) -> None:
     for node_id in cluster.node_ids:
         cluster.links.update(CLIENTS, node_id, mode=Mode.DROP)
@@ -134,7 +130,6 @@ async def rate_limits(cluster: ClusterUnderTest, node_id: str) -> str:
     return printed.decode()
 
 
-@pytest.mark.gate
 async def test_bandwidth_is_limited(cluster: ClusterUnderTest) -> None:
     slow = make("bandwidth", "all", cluster, 100_000)
     await slow.begin()
@@ -150,7 +145,6 @@ async def test_bandwidth_is_limited(cluster: ClusterUnderTest) -> None:
         assert "htb" not in await rate_limits(cluster, node_id)
 
 
-@pytest.mark.gate
 async def test_connections_are_reset(cluster: ClusterUnderTest) -> None:
     _, writer = await asyncio.open_connection(*cluster.address("n1").split(":"))
     with pytest.raises(ConnectionResetError):  # noqa: PT012 - it may take a moment to arrive
@@ -228,7 +222,6 @@ async def test_packets_are_delayed_in_the_direction_that_is_slow(
     await slow.end()
 
 
-@pytest.mark.gate
 @HOLDS_PACKETS
 async def test_packets_are_lost_and_the_cluster_goes_on(cluster: ClusterUnderTest) -> None:
     for source, target in ((CLIENTS, "n1"), ("n1", CLIENTS)):
@@ -244,7 +237,6 @@ async def test_packets_are_lost_and_the_cluster_goes_on(cluster: ClusterUnderTes
     await lossy.end()
 
 
-@pytest.mark.gate
 @HOLDS_PACKETS
 async def test_a_slow_link_between_nodes_can_also_be_cut(cluster: ClusterUnderTest) -> None:
     cluster.links.update("n1", "n2", delay_ms=150)

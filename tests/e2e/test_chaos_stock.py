@@ -16,7 +16,6 @@ from tests.support.chaos_clusters import node_processes
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
-@pytest.mark.gate
 async def test_stale_reads_of_a_leader_that_was_cut_off_are_seen(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -49,7 +49,6 @@ def verdicts(run: ChaosRun) -> dict[str, object]:
     return {name: one["valid"] for name, one in promises.items() if one["valid"] is not True}
 
 
-@pytest.mark.gate
 def test_a_payment_in_a_plain_step_is_invalid(tmp_path: Path) -> None:
     faults = ("--nemesis", "agent-partition:all", "--hold", "3:3", "--duration", "4")
     run = shop(tmp_path, "plain_step", *faults)

@@ -96,7 +96,6 @@ async def poll_often(tab: Tab) -> None:
     )
 
 
-@pytest.mark.gate
 async def test_two_tabs_deep_links_logout_and_people_without_a_role(
     issuer: str, tmp_path: Path, browser: Browser
 ) -> None:
@@ -147,7 +146,6 @@ async def test_two_tabs_deep_links_logout_and_people_without_a_role(
         await first.sees("bob@example.com")  # its buttons now act as Bob
 
 
-@pytest.mark.gate
 async def test_a_session_that_ends_loses_no_decision_and_no_output(
     issuer: str, tmp_path: Path, browser: Browser
 ) -> None:
@@ -192,7 +190,6 @@ async def test_a_session_that_ends_loses_no_decision_and_no_output(
         assert tab.page.url == link
 
 
-@pytest.mark.gate
 async def test_a_session_expires_with_the_id_token(
     issuer: str, tmp_path: Path, browser: Browser
 ) -> None:

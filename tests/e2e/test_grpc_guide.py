@@ -41,7 +41,7 @@ worker.serve(sys.argv[1].split(","), "failover", {"job": job})
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.integration
 @needs_compiler
 @pytest.mark.skipif(
@@ -72,7 +72,7 @@ def test_the_snippets_print_what_their_comments_say(cluster: LocalCluster, tmp_p
     assert ended.stdout.splitlines() == re.findall(r"^# (.*)", script, re.MULTILINE)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.integration
 @needs_compiler
 async def test_the_worker_survives_a_leader_kill(

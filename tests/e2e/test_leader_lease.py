@@ -15,7 +15,6 @@ LEASE_MS = 1_000
 CRAWL_PERMILLE = 5  # the lease then lasts minutes of real time
 
 
-@pytest.mark.gate
 async def test_a_leader_reads_alone_until_its_lease_expires(tmp_path: Path) -> None:
     settings = {"leader_lease_ms": LEASE_MS, "election_timeout_ms": 2 * LEASE_MS}
     async with running(tmp_path / "cluster", steered=True, settings=settings) as cluster:

@@ -146,7 +146,6 @@ def alive(cluster: LocalCluster, node_id: str) -> bool:
     return states[node_id] is ProcessState.RUNNING
 
 
-@pytest.mark.gate
 async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalCluster) -> None:
     async with Client(endpoints(cluster), name="writer") as client:
         for number in range(20):

@@ -34,7 +34,7 @@ def example(tmp_path: Path, *arguments: str) -> str:
 
 
 @needs_typescript
-@pytest.mark.gate
+@pytest.mark.slow
 def test_the_planner_buys_with_its_tools(tmp_path: Path) -> None:
     assert "6 purchases, each with one order" in example(tmp_path)
 
@@ -65,7 +65,7 @@ def test_it_survives_kills_and_partitions(tmp_path: Path, options: str) -> None:
 OFFER = {"item": "nails", "supplier": "acme", "cents": 100}
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("orders", "mails", "status"),
     [

@@ -105,7 +105,7 @@ async def until_waiters(client: Client, name: str, count: int, within_s: float) 
         await asyncio.sleep(0.05)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_who_is_killed_while_waiting_for_a_lock_leaves_its_queue(
     client: Client, address: str
 ) -> None:
@@ -125,7 +125,7 @@ async def test_who_is_killed_while_waiting_for_a_lock_leaves_its_queue(
     await client.locks.release(grant)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_who_is_killed_while_waiting_for_a_task_takes_none_along(
     client: Client, address: str
 ) -> None:
@@ -139,7 +139,7 @@ async def test_who_is_killed_while_waiting_for_a_task_takes_none_along(
     await client.tasks.complete(task, b"done")
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_task_of_a_killed_worker_comes_back_when_its_lease_is_over(
     client: Client, address: str
 ) -> None:
@@ -168,7 +168,7 @@ def submit(count: int, payload: bytes = b"") -> task_pb2.SubmitRequest:
     )
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_too_much_is_refused_with_its_bound(client: Client, address: str) -> None:
     asked: dict[str, tuple[Any, str, str]] = {
         "message": (submit(34, bytes(250_000)), "MESSAGE_TOO_LARGE", "8388608"),
@@ -189,7 +189,7 @@ async def test_too_much_is_refused_with_its_bound(client: Client, address: str) 
     assert [one for one in await client.queues.list() if one.queue == "too much"] == []
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_far_too_much_is_refused_without_harm(client: Client, address: str) -> None:
     async with stubs_of(address) as stubs:
         code, _, _, message = await refused(stubs.tasks.Submit(submit(40, bytes(1_000_000))))
@@ -198,7 +198,7 @@ async def test_far_too_much_is_refused_without_harm(client: Client, address: str
         assert (await stubs.kv.Range(etcd.RangeRequest(key=b"large"), timeout=20)).count == 0
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_client_says_what_is_too_much_and_splits_what_it_can(client: Client) -> None:
     with pytest.raises(InvalidArgumentError, match="1048576"):
         await client.tasks.submit("too much", bytes(1_048_577))
@@ -206,7 +206,7 @@ async def test_the_client_says_what_is_too_much_and_splits_what_it_can(client: C
     assert len({task.task_id for task in done}) == 2_500
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_deadline_that_cannot_be_met_ends_the_call_in_time(
     cluster: LocalCluster, client: Client, address: str
 ) -> None:
@@ -231,7 +231,7 @@ async def test_a_deadline_that_cannot_be_met_ends_the_call_in_time(
     await equal_digests(cluster)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_node_gives_its_digest_as_soon_as_it_has_restarted(cluster: LocalCluster) -> None:
     """The client's channel to that node may still be waiting to reconnect."""
     async with Client(endpoints(cluster), name="digests") as client:

@@ -45,7 +45,7 @@ async def follower(cluster: LocalCluster) -> str:
     return victim
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_leader_whose_directory_is_removed_stops_and_another_takes_over(
     cluster: LocalCluster,
 ) -> None:

@@ -150,7 +150,6 @@ async def test_a_follower_with_a_full_disk_holds_nobody_up(
     assert (load.memory.refused_calls, load.memory.unknown_calls) == (0, 0)
 
 
-@pytest.mark.gate
 async def test_a_leader_with_a_full_disk_hands_over_and_loses_nothing(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -180,7 +179,6 @@ async def lock_of_session(cluster: LocalCluster, session_id: int) -> int:
     return int(reply.fencing_token)
 
 
-@pytest.mark.gate
 async def test_when_all_disks_are_full_writes_are_refused_until_there_is_room(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -271,7 +269,6 @@ async def test_a_node_starts_on_a_full_disk_and_votes(cluster: LocalCluster, dis
     await equal_digests(cluster)
 
 
-@pytest.mark.gate
 def test_a_new_node_that_starts_on_a_full_disk_says_so(
     cluster: LocalCluster, disks: Disks, tmp_path: Path
 ) -> None:

@@ -36,7 +36,7 @@ def terminate(pid: int) -> int:
     return os.waitstatus_to_exitcode(status)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_leader_that_is_asked_to_go_hands_over_first(cluster: LocalCluster) -> None:
     load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1)
     load.start()
@@ -78,7 +78,7 @@ def swap(key: bytes, seen_revision: int, value: bytes) -> etcd.TxnRequest:
     return etcd.TxnRequest(compare=[compare], success=[put])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_leader_that_was_stopped_serves_nothing_stale(
     default_cluster: LocalCluster,
 ) -> None:

@@ -52,7 +52,7 @@ def stranger(cluster: LocalCluster, cluster_id: str, node_id: str) -> tuple[list
     return lines, f"127.0.0.1:{base}"
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "reason"),
     [("cluster", "NOT_HERE"), pytest.param("node", "UNKNOWN_NODE", marks=pytest.mark.long)],
@@ -101,7 +101,7 @@ NOISE = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_noise_at_the_peer_ports_disturbs_nobody(cluster: LocalCluster) -> None:
     leader, _ = await asyncio.to_thread(leader_and_followers, cluster)
     async with Client(endpoints(cluster)) as client:

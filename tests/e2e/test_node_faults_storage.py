@@ -59,7 +59,7 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [
@@ -86,7 +86,7 @@ async def test_a_torn_end_of_the_wal_is_repaired(
     assert segment.read_bytes().startswith(whole[:-400])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_wal_damaged_in_the_middle_is_refused_and_the_advice_works(
     cluster: LocalCluster, client: Client
 ) -> None:
@@ -110,7 +110,7 @@ async def test_a_wal_damaged_in_the_middle_is_refused_and_the_advice_works(
     await equal_digests(cluster)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_two_nodes_never_share_a_data_directory(cluster: LocalCluster) -> None:
     pids = cluster.pids
     line = serve_refused(config_of(cluster, "n1"))

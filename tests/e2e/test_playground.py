@@ -24,7 +24,7 @@ with playground("unused", agents=0, nodes=1, say=lambda _: None):
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
 def test_a_signal_removes_the_cluster(tmp_path, name):
     command, environment = [sys.executable, "-c", PROGRAM], os.environ | {"TMPDIR": str(tmp_path)}

@@ -30,7 +30,7 @@ def roles(cluster: LocalCluster) -> dict[str, str]:
     return {node.node_id: node.role for node in cluster.status()}
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_follower_that_loses_its_data_under_load_rejoins(
     default_cluster: LocalCluster,
 ) -> None:

@@ -18,7 +18,7 @@ BETWEEN = 10  # chunks of each task
 PERIOD_S = 0.02
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("kills", [1, pytest.param(2, marks=pytest.mark.long)])
 async def test_killed_leaders_leave_no_gap_in_what_workers_keep(
     cluster: LocalCluster, kills: int

@@ -44,7 +44,7 @@ def commands(page: Page, port: int) -> str:
     return f"{up} --no-web --base-port {port}{rest}"
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_tour_works_on_real_nodes(port: int, capfd: pytest.CaptureFixture[str]) -> None:
     """Only the nodes are processes. The commands and the worker run in this one."""
 

@@ -23,7 +23,6 @@ async def until(lines, wanted: str) -> str:
     return text
 
 
-@pytest.mark.gate
 async def test_streams_continue_and_resume_after_a_leader_kill(default_cluster: LocalCluster):
     cluster, namespace = default_cluster, {"Coord-Namespace": "web"}
     settings = {"headers": namespace, "timeout": 60, "trust_env": False}

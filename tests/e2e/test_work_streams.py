@@ -18,7 +18,7 @@ TASKS = 300
 SLOTS = 4
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("kills", [1, pytest.param(2, marks=pytest.mark.long)])
 async def test_leaders_killed_in_mid_stream_lose_no_task_and_commit_none_twice(
     cluster: LocalCluster, kills: int

@@ -35,7 +35,7 @@ async def writes_of_the_corpus():
     return [re.sub("[0-9a-f]{32}", "RANDOM ID", repr(one)) for one in found]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_corpus_records_the_same_bytes_without_the_shortcuts(monkeypatch, request):
     request.addfinalizer(remove_files)
     actual = await writes_of_the_corpus()

@@ -91,7 +91,7 @@ def test_every_rule_has_a_planted_bug():
     assert [rule.__name__ for rule in judge.RULES] == list(PLANTED)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", PLANTED)
 async def test_a_rule_catches_its_planted_bug(rule, monkeypatch):
     plant, name, answer, edited = PLANTED[rule]

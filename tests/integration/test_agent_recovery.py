@@ -36,7 +36,7 @@ async def cart(ctx: Context, items: tuple[str, ...] = ()) -> None:
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_backup_has_the_state_and_the_dead_letter(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -61,7 +61,7 @@ else:
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_parents_in_threads_and_processes_lend_their_slot(tmp_path):
     (tmp_path / "family.py").write_text(APP)
     async with local_node() as node, Client(node.address) as client:
@@ -74,7 +74,7 @@ async def test_parents_in_threads_and_processes_lend_their_slot(tmp_path):
         assert counts == {"calling": 2, "in_process": 1, "in_thread": 1, "double": 0}
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_command_calls_children(tmp_path):
     async with local_node() as node, Client(node.address) as client:
         run = ("exec", "--dialogue", "--endpoints", node.address, "--slots", "1", "--queues", "q")

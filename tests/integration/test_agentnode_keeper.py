@@ -113,7 +113,7 @@ async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
         assert sum(task.lost_leases for task in ended) == 0
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:

@@ -37,7 +37,6 @@ def work(ctx: Context) -> list[str]:
 """
 
 
-@pytest.mark.gate
 async def test_baggage_and_dependencies_reach_a_process(tmp_path):
     def tag(op):
         op.baggage["id"] = "r-7"

@@ -47,7 +47,7 @@ async def durable(words: list[str], ctx: AsyncTaskContext) -> None:
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_half_an_answer_of_a_dead_worker_is_reset_and_comes_again_whole(
     tmp_path: Path,
 ) -> None:

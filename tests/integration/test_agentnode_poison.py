@@ -67,7 +67,7 @@ async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
 '''
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.long)])
 async def test_tasks_are_isolated_before_their_last_allowed_loss(
     tmp_path: Path, count: int

@@ -231,7 +231,7 @@ async def test_killed_agent_loses_its_task_to_another_and_one_commit_remains(
     assert effects(folder) == ["effect-1"]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
@@ -252,7 +252,7 @@ async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
             assert (await client.tasks.get(task.task_id)).result == done.result
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_supervised_processes_come_back_after_a_crash(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

@@ -342,7 +342,7 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
         await eventually(lambda: not any(child.is_running() for child in children))
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
     node: LocalNode, tmp_path: Path
 ) -> None:
@@ -372,7 +372,7 @@ async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
         assert await worker.wait() == 0
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_hello_example_works_when_pasted(node: LocalNode, tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(HELLO.read_text("utf-8"))
     env = {**os.environ, "COORD_ENDPOINTS": node.address}

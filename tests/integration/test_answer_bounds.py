@@ -62,7 +62,7 @@ async def read_answers(stream: Any, count: int) -> list[pb.Answer]:
 
 
 @pytest.mark.integration
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_small_message_cannot_ask_for_gigabytes(tmp_path: Path) -> None:
     """Two kilobytes ask for 480 MB, and nobody reads: the node keeps a little of it, serves the
     others, and gives everything to whoever reads in the end."""

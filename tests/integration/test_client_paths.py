@@ -110,7 +110,7 @@ async def prepare(cluster: Cluster) -> Cluster:
         pytest.param("sync", "leader", "unary", marks=pytest.mark.long),
     ],
 )
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_every_method_through_every_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, role: str, transport: str
 ) -> None:

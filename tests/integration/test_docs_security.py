@@ -104,7 +104,7 @@ async def _run(program: str, *arguments: str) -> None:
         print(out.decode())
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_snippets_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))

@@ -20,7 +20,7 @@ from examples import evaluation, handover, placement, planner, saga, training, t
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
     async with LocalCluster() as cluster:
         cluster.work(report.agent, workers=2)

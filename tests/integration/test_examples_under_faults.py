@@ -161,7 +161,6 @@ async def holds_are_confirmed_or_released(cluster: LocalCluster) -> None:
     assert (await venice.info()).node("hold_flight").state is NodeState.COMPENSATED
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("seconds", [0.3, pytest.param(30, marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     "scenario",

@@ -23,7 +23,6 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 TURNS = 8
 
 
-@pytest.mark.gate
 async def test_conversations_are_copied_restored_and_erased(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -169,7 +169,7 @@ def is_running(marker: Path) -> bool:
         return False
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_tasks_that_were_lost_together_resume_in_the_spare_itself(client, tmp_path) -> None:
     ids = await submit(client, "resume", 50)
     async with worker(tmp_path, client) as first:
@@ -224,7 +224,7 @@ async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
             sibling.wait()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 @pytest.mark.parametrize("survivor", ["keeper", "supervisor"])
 async def test_the_subprocesses_of_a_kept_release_die_too(
@@ -267,7 +267,7 @@ async def test_the_subprocesses_of_a_kept_release_die_too(
                     one.kill()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "poisons", "seconds"),
     [
@@ -317,7 +317,7 @@ async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path)
     assert "UnfinishedSideEffectError" in task.last_error
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_path) -> None:
     ids = await submit(client, "crash_after_fork", max_attempts=1)
     async with worker(tmp_path, client):
@@ -327,7 +327,7 @@ async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_pat
         await eventually(lambda: not is_running(started(tmp_path)[0]))
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 @pytest.mark.usefixtures("client")
 @pytest.mark.parametrize(

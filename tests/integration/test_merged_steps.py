@@ -21,7 +21,6 @@ pytestmark = pytest.mark.slow
 ALL_FAULTS = [(fault, role) for fault in ("pause", "kill") for role in ("follower", "leader")]
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("clients", "faults"),
     [

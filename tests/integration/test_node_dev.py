@@ -90,7 +90,7 @@ def gone(processes: list[psutil.Process]) -> Callable[[], bool]:
     return all_gone
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Path) -> None:
     base_port = free_base_port(3)
     async with dev(tmp_path, "--base-port", str(base_port)) as running:
@@ -132,7 +132,7 @@ async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Pat
         await eventually(lambda: not os.listdir(tmp_path))
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_along(
     tmp_path: Path,
 ) -> None:
@@ -157,7 +157,7 @@ async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_alon
         await eventually(lambda: not [n for n in os.listdir(tmp_path) if "coord-dev" in n])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_other_nodes_or_ports_than_the_data_has_are_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

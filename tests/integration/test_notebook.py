@@ -52,7 +52,7 @@ async def cell(tmp_path):
             await manager.shutdown_kernel(now=True)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_cell_replaces_its_declarations(cell, tmp_path):
     for value in (1, 2, 2):
         assert await cell(ANSWER.format(value) + "await call(answer)") == str(value)

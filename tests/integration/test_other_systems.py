@@ -85,7 +85,6 @@ def macos_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Loca
     cluster.down()
 
 
-@pytest.mark.gate
 def test_a_windows_client_submits_work_to_a_macos_node(
     macos_node: LocalCluster, tmp_path: Path
 ) -> None:

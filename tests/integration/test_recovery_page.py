@@ -114,7 +114,6 @@ async def test_recover_from_a_surviving_node(
     await operator.resume()
 
 
-@pytest.mark.gate
 async def test_rehearse_with_a_local_cluster(operator: Operator, tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "n1" / "rehearsal")
     command = f"{REHEARSE.strip()} --nodes 1 --base-port {free_base_port(1)}"

@@ -38,7 +38,7 @@ def application():
     return agent, job, flow, sent
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("level", [8, pytest.param(HIGHEST_LEVEL, marks=pytest.mark.long)])
 async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys, level):
     monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))

@@ -143,7 +143,6 @@ async def test_a_forked_process_does_not_wait_for_its_parents_worker(script, mon
                 await asyncio.to_thread(agent.run, process)
 
 
-@pytest.mark.gate
 def test_a_change_of_directory_that_changes_the_store_is_reported(
     script, store, monkeypatch, capsys
 ):

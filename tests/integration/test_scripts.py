@@ -121,7 +121,7 @@ async def interrupted(process, number=signal.SIGKILL):
     return printed.decode()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_configured", "signals"),
     [
@@ -175,7 +175,7 @@ async def test_an_unfinished_run_moves_to_three_nodes_and_a_worker(start, monkey
         await asyncio.to_thread(LocalCluster(folder / "nodes").down, wipe=True)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_process_handlers_reach_the_store_and_lend_their_cpus(start, capfd):
     assert await output(await start("python app.py nest")) == "4\n"
     assert capfd.readouterr().err == ""

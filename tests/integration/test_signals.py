@@ -276,7 +276,6 @@ def test_a_missing_sentinel_raises_no_sigpipe(cause):
     assert subprocess.check_output(command) == b"False\n"
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(("host", "types"), [("run", ["apart", "value"]), ("exec", [""])])
 async def test_a_signal_to_the_service_costs_no_attempt(site, host, types):
     async with site.worker(host) as first:
@@ -287,7 +286,6 @@ async def test_a_signal_to_the_service_costs_no_attempt(site, host, types):
         assert words(await site.results(ids)) == ["first second"] * len(types)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("send", "types"), [(os.kill, IN_THE_GROUP), (os.killpg, ["no_subprocess", "apart"])]
 )
@@ -301,7 +299,6 @@ async def test_a_signal_that_reaches_no_subprocess_drains(site, send, types):
     assert len(site.ledger()) == len(types)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("host", "names"),
     [

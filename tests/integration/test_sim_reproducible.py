@@ -40,7 +40,7 @@ def _history(path: Path, hash_seed: str, *arguments: str) -> bytes:
     ],
     ids=" ".join,
 )
-@pytest.mark.gate
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_bytes(tmp_path: Path, arguments: tuple[str, ...]) -> None:
     first = _history(tmp_path / "first.jsonl", "1", *arguments)
     second = _history(tmp_path / "second.jsonl", "4242", *arguments)

@@ -87,7 +87,7 @@ async def cycles(client: Client, queue: str, size: int, count: int) -> None:
         await client.tasks.complete(task, b"done")
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "rounds", [pytest.param(1, marks=pytest.mark.slow), pytest.param(8, marks=pytest.mark.long)]
 )

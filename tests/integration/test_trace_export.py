@@ -81,7 +81,6 @@ def collector() -> Iterator[Collector]:
         thread.join()
 
 
-@pytest.mark.gate
 async def test_a_trace_continues_in_the_process_of_a_handler(tmp_path, collector, monkeypatch):
     recorder = Recorder(monkeypatch)
     *variables, _, run, module = shlex.split(Page("guides/middleware.md").block("agentnode run"))

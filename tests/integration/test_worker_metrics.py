@@ -73,7 +73,7 @@ def test_every_ending_has_an_outcome() -> None:
     assert set(re.findall(r'"(task [a-z, ]+)"', source)) == set(metrics.OUTCOMES)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_each_process_serves_the_metrics_of_the_guide(tmp_path: Path) -> None:
     page, port = Page("operations/monitoring.md"), free_port()
     while not (port_is_free(port) and free_port() == port + 1):

@@ -65,7 +65,7 @@ async def node() -> AsyncIterator[LocalNode]:
         yield running
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_what_handlers_return_in_the_grace_counts(node: LocalNode, tmp_path: Path) -> None:
     (tmp_path / "app_of_flow.py").write_text(APP)
     spec = importlib.util.spec_from_file_location("app_of_flow", tmp_path / "app_of_flow.py")

@@ -43,7 +43,6 @@ async def search(name: str, version: str, **options) -> int:
     return await explore(partial(module.scenario, agent=agent), **options)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("seconds", "kinds"),
     [(200, REVEALED_BY), pytest.param(60, {}, marks=pytest.mark.long)],
@@ -59,7 +58,6 @@ async def test_the_mistake_is_found(name, seconds, kinds):
         await search(name, "mistaken", seconds=seconds, without=without)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("seconds", [0.3, pytest.param(60, marks=pytest.mark.long)])
 async def test_the_correction_passes(name, seconds):
     assert await search(name, "corrected", seconds=seconds)

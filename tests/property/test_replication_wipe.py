@@ -24,7 +24,6 @@ def _plan(seed: int, nodes: int, profile: str | None) -> WipingWorld:
     return WipingWorld(replace(plan, faults=kept))
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("nodes", "profile", "seeds"),
     [

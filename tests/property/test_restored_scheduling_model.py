@@ -119,7 +119,6 @@ def situations_of(machine: Machine) -> Counter[str]:
     return Counter({name: int(is_found) for name, is_found in found.items()})
 
 
-@pytest.mark.gate
 def test_a_restored_machine_continues_like_the_live_one() -> None:
     counts = Counter()
     for seed in SEEDS:

@@ -37,7 +37,6 @@ def failures() -> Iterator[str | None]:
     return (run_one(plan_of(changes)).failure for changes in range(6))
 
 
-@pytest.mark.gate
 def test_a_disk_that_is_full_at_the_start_after_a_failed_sync() -> None:
     assert list(failures()) == [None] * 6
 

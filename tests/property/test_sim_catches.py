@@ -537,7 +537,7 @@ RARE = {"reads": 18, "undone changes": 203, "one change": 14}
 QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.timeout(600)  # a search may take many seeds
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.slow) for name in BROKEN]

@@ -16,7 +16,7 @@ def failure_of(seed):
     return run_one(replace(make_plan(seed, profile="children"), level=HIGHEST_LEVEL)).failure
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("owner", "broken", "failure"),
     [

@@ -47,7 +47,7 @@ def test_a_thousand_seeds_are_clean(first: int) -> None:
         assert_clean(seed)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
     world = World(replace(make_plan(6, profile="workflows"), guarded=True, faults=()))
     assert world.run().failure is None
@@ -60,7 +60,7 @@ def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
     assert {"start_workflow", "signal_workflow", "control_workflow", "set_limit"} <= succeeded
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_a_seed_of_five_nodes_is_clean() -> None:
     assert_clean(0, nodes=5)
 

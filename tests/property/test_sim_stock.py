@@ -27,7 +27,7 @@ RECORDED: dict[str, tuple[str, int, tuple[int, ...]]] = {
 
 
 @pytest.mark.parametrize("defect", RECORDED)
-@pytest.mark.gate
+@pytest.mark.slow
 def test_a_defect_of_the_published_engine_is_found(defect: str) -> None:
     profile, nodes, seeds = RECORDED[defect]
     seen = []
@@ -49,7 +49,7 @@ def test_the_same_seeds_are_clean_with_the_mends(defect: str) -> None:
         assert report.failure is None, told(report)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("defect", ["A4", "B1"])
 def test_a_seed_that_loses_data_is_clean_with_the_hardened_engine(defect: str) -> None:
     profile, nodes, seeds = RECORDED[defect]

@@ -71,7 +71,7 @@ class Counting:
         self.counted += isinstance(outcome.reply, Counted)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 1, 3))
 def test_nodes_agree_on_it_through_crashes_and_snapshots(seed: int) -> None:
     world = World(make_plan(seed, profile="snapshots"), BUILD)

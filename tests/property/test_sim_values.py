@@ -72,7 +72,7 @@ def test_every_fault_has_a_planted_bug() -> None:
     assert set(PLANTED) == set(VALUES)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PLANTED)
 def test_a_planted_bug_is_caught(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant, words, first = PLANTED[kind]
@@ -121,7 +121,7 @@ def test_files_that_are_not_published_are_missed(monkeypatch: pytest.MonkeyPatch
     assert any("last published" in one for one in failures)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed",
     [

@@ -74,20 +74,17 @@ def test_the_model_catches_a_resume_from_scratch():
         run_model(200)
 
 
-@pytest.mark.gate
 @pytest.mark.usefixtures("fork_keeps_later_results")
 def test_the_model_catches_a_fork_that_keeps_later_results():
     with pytest.raises(AssertionError, match=r"fork\d"):
         run_model(200)
 
 
-@pytest.mark.gate
 @pytest.mark.usefixtures("resume_from_scratch")
 def test_the_simulator_catches_a_resume_from_scratch():
     assert any("tasks for the same work" in (failure_of(seed) or "") for seed in range(8))
 
 
-@pytest.mark.gate
 @pytest.mark.usefixtures("fork_keeps_later_results")
 def test_the_simulator_catches_a_fork_that_keeps_later_results():
     assert any("after the fork point" in (failure_of(seed) or "") for seed in range(8))

@@ -21,7 +21,7 @@ async def _nothing(self):
     return
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("owner", "name", "bug"),
     [(Files, "_has_active_steps", lambda self: False), (Workspace, "roll_back", _nothing)],

@@ -172,7 +172,7 @@ async def test_handlers_get_a_token_of_their_own_and_leave_none_behind(
         assert _secret(bot) not in process.log
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_commands_in_any_language_get_a_token_of_their_own(
     admin: Client, bot: str, tmp_path: Path
 ) -> None:
@@ -236,7 +236,7 @@ def coord_in_process(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixt
     return run
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_login_is_kept_for_the_next_commands(
     admin: Client, tmp_path: Path, coord_in_process: Any
 ) -> None:

@@ -149,7 +149,7 @@ async def test_connections_that_never_finish(target: Target, count: int) -> None
         pytest.param(CHECK, {}, 100, {"INVALID_ARGUMENT", "BUSY"}, 300, marks=pytest.mark.long),
     ],
 )
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_large_requests_without_credentials(
     target: Target, path: str, options: Any, count: int, reasons: set[str], megabytes: int
 ) -> None:
@@ -170,7 +170,7 @@ async def test_a_node_keeps_files_for_itself(tmp_path: Path) -> None:
             await Stubs(channel).kv.Put(etcd.PutRequest(key=b"k", value=b"v"), timeout=10)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_messages_that_grow_when_they_are_unpacked(tmp_path: Path) -> None:
     """50 KB become 50 MiB, on fifty connections."""
     packer = zlib.compressobj(9, zlib.DEFLATED, 31)

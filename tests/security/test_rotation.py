@@ -105,7 +105,7 @@ async def cluster(folder: Path, *, client_certificates: bool) -> AsyncIterator[C
 
 
 @pytest.mark.parametrize("client_certificates", [pytest.param(False, marks=pytest.mark.long), True])
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_everything_is_replaced_under_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, client_certificates: bool
 ) -> None:

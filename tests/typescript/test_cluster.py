@@ -27,7 +27,6 @@ def cluster(tmp_path_factory):
         cluster.down(grace_ms=0, wipe=True)
 
 
-@pytest.mark.gate
 async def test_a_worker_needs_a_valid_token_of_this_cluster(cluster, workers, capfd):
     kind, fingerprint, secret = load_credentials(cluster.credentials_file).token.split(".")
     for token, message in [
@@ -41,7 +40,6 @@ async def test_a_worker_needs_a_valid_token_of_this_cluster(cluster, workers, ca
         assert token not in errors
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("runs", "fault"), [(50, "pause"), pytest.param(1_000, "kill", marks=pytest.mark.long)]
 )
@@ -68,7 +66,6 @@ async def test_runs_survive_the_loss_of_a_worker_and_the_leader(cluster, workers
     assert effects == Counter(f"paid {one}" for one in range(runs))
 
 
-@pytest.mark.gate
 async def test_a_stream_continues_after_a_failover(cluster, workers):
     await asyncio.to_thread(cluster.up)
     endpoints, file = ",".join(cluster.endpoints), cluster.credentials_file

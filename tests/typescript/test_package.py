@@ -126,7 +126,7 @@ def dependencies(tmp_path_factory):
     return copies
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, dependencies):
     page = Page("guides/typescript.md")
     # The SDK is already built, and other tests are using its files.

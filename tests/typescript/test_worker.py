@@ -68,7 +68,6 @@ async def test_a_run_with_a_python_child_reads_like_any_other(address, client, w
     assert await result(client, fork) == expected
 
 
-@pytest.mark.gate
 async def test_an_operator_resolves_parked_runs(address, client, workers):
     edits = {
         "priced": ("step price has other arguments", [10, 20]),
@@ -128,7 +127,6 @@ async def test_an_interrupted_effect_is_not_repeated(address, client, workers):
     assert workers.ledger() == ["step", "effect"]
 
 
-@pytest.mark.gate
 async def test_a_step_keeps_its_count_of_failures_through_a_crash(address, client, workers):
     first = workers.start(address, leaseMs=2_000)
     task_id = await submit(client, workers, "retried")
@@ -142,7 +140,6 @@ async def test_a_step_keeps_its_count_of_failures_through_a_crash(address, clien
     assert [(one.name, one.note) for one in steps] == [("charge", "failed")] * 4
 
 
-@pytest.mark.gate
 async def test_a_blocked_event_loop_keeps_its_lease_for_a_while(address, client, workers):
     workers.start(address, leaseMs=2_000, maxBlockedMs=4_000)
     task_id = await submit(client, workers, "block", 3_500)
@@ -190,7 +187,6 @@ async def test_a_run_follows_a_debounced_task(address, client, workers):
     assert (await client.tasks.get(last)).state is TaskState.CANCELLED
 
 
-@pytest.mark.gate
 async def test_a_replaced_task_has_the_result_of_its_purged_successor(address, client, workers):
     agent = Agent(queue=f"{workers.queue}-python")
 

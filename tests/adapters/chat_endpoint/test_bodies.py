@@ -126,7 +126,7 @@ async def test_only_the_authorized_id_counts(site):
     assert await site.answers() == [["history"]]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("order", "turns", "parts", "output"),
     [

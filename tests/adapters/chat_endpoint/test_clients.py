@@ -51,7 +51,6 @@ async def undisturbed(call):
     await call
 
 
-@pytest.mark.gate
 async def test_a_conversation_on_a_bad_day(cluster, protocol):
     workers, site = cluster.work(chat_shop.agent), Site(chat_shop.shop)
 

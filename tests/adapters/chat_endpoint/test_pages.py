@@ -98,7 +98,6 @@ def declare(agent: Agent, released: asyncio.Condition):
     return reply
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("script", ["use_chat.mjs", "chat_page.mjs", "copilotkit.mjs"])
 async def test_a_page(script, tmp_path):
     command = [needs_node(), NODE_DIR / script, tmp_path]

@@ -27,7 +27,7 @@ from tests.support.old_build import extract, why_missing
 from tests.support.rpc import local_node
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "source", "raise_level"),
     [
@@ -60,7 +60,7 @@ def regenerate(site: Site, text: str, message_id: str):
     return site.call("POST", "/vercel", {**body, "messageId": message_id})
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "release", ["0.4.0", *(pytest.param(one, marks=pytest.mark.long) for one in ("0.5.0", "0.6.0"))]
 )
@@ -113,7 +113,7 @@ async def released_process(folder: Path, address: str):
         await process.wait()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_processes_of_both_releases_overlap(tmp_path: Path) -> None:
     async def task_for():
         return chat_overlap.reply

@@ -72,7 +72,7 @@ async def test_a_lock_outlasts_the_commands_of_cancelled_and_timed_out_tools(too
     tools.check(STOPPED + timed_out, CUT_SHORT)
 
 
-@pytest.mark.parametrize("name", ["SIGKILL", pytest.param("SIGTERM", marks=pytest.mark.gate)])
+@pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])
 async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_first(tools, name):
     async with tools.worker() as first:
         waiting = await suspend(tools, GUARDED)
@@ -85,7 +85,6 @@ async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_fir
     tools.check(STOPPED, CUT_SHORT)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
 async def test_the_commands_that_a_release_has_recorded_are_replayed(tools, strict):
     if reason := why_missing(RELEASES["0.6.0"]):

@@ -72,7 +72,6 @@ async def attach(client, name: str) -> None:
     await client.tasks.wait([turn.task_id])
 
 
-@pytest.mark.gate
 async def test_every_framework_with_finished_and_waiting_turns(tmp_path):
     async with upgraded(unpack("0.4.0", tmp_path), tmp_path, "directory", True) as (client, *_):
         async with working(client, agent):

@@ -158,7 +158,7 @@ async def crashes_and_rebalances(site: Site) -> None:
     await site.all_ran()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_each_record_has_one_task_in_order(nodes: LocalCluster, tmp_path: Path) -> None:
     async with running(nodes, tmp_path) as site:
         await crashes_and_rebalances(site)

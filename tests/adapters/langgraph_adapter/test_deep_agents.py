@@ -96,7 +96,6 @@ SCRIPTS = {
 }
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
 @pytest.mark.parametrize("sample", [1, pytest.param(None, marks=pytest.mark.long)])
 @pytest.mark.timeout(900)

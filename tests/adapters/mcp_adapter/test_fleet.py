@@ -205,7 +205,6 @@ async def test_eight_assistants_in_eight_worktrees(tmp_path: Path) -> None:
     assert fleet.seen["refused"]
 
 
-@pytest.mark.gate
 @pytest.mark.integration
 async def test_the_guide_from_an_empty_repository(tmp_path: Path) -> None:
     environment, main = git_environment(tmp_path / "bin"), tmp_path / "shop"

@@ -79,7 +79,6 @@ def run(
     return start
 
 
-@pytest.mark.gate
 async def test_every_event_hits_and_every_answer_is_right(run: Run) -> None:
     report = await run(17)
     assert report.verdict()
@@ -120,7 +119,6 @@ BUGS = {
 INDEPENDENT = ["doubled refund", "row in an ordinary step", "no mail", "history lost"]
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     "bugs",
     [
@@ -145,7 +143,6 @@ async def test_a_planted_bug_fails_the_run(
     assert [one for one in errors if one not in output] == []
 
 
-@pytest.mark.gate
 async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
     report = await run(9, SOURCE.replace("strict=True", 'on_change="rerun"'))
     assert "order 90 was refunded without an approval" in report.wrong_refunds()

@@ -114,7 +114,7 @@ async def test_slacks_challenge_and_commands():
         assert found == [("/ask", "1"), ("/ask", "2")]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_guide(monkeypatch):
     for name in "GITHUB", "STRIPE":
         monkeypatch.setenv(f"{name}_WEBHOOK_SECRET", SECRET)

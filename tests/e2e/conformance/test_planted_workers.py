@@ -60,7 +60,7 @@ async def outcome_with(bug: Bug, shared: Trial, folder: Path, stubs: Path) -> Ou
         await worker.kill()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "bug",
     [

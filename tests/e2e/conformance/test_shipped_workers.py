@@ -47,7 +47,7 @@ def plain_worker(tmp_path: Path, bug: Bug | None = None) -> str:
     return (bug or Bug("none", "", "")).plant(tmp_path, stubs)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sdk", "names"),
     [

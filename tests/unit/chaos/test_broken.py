@@ -21,7 +21,7 @@ CASES = [
 ]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @on_virtual_time
 @pytest.mark.parametrize(("name", "make", "workload"), CASES, ids=[f"{n}-{w}" for n, _, w in CASES])
 async def test_what_is_broken_is_caught(name, make, workload) -> None:

@@ -16,7 +16,7 @@ def run(*words: str) -> Result:
     return CliRunner().invoke(app, ["sim", "--jobs", "1", *words])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_clean_seeds(tmp_path: Path) -> None:
     account = tmp_path / "account.json"
     ended = run("--seeds", "0:2", "--profile", "links", "--json", str(account))

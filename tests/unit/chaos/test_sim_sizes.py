@@ -78,7 +78,7 @@ def meets_the_limits(seed: int, monkeypatch: pytest.MonkeyPatch) -> bool:
     return largest > 100_000 and refused > 0
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_a_large_run_meets_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """The search begins at the seed that met them last."""
     assert any(meets_the_limits(seed, monkeypatch) for seed in range(1, 21))

@@ -102,7 +102,7 @@ async def test_a_failed_export_keeps_the_file(tmp_path: Path) -> None:
     assert (cases_in("cases.jsonl"), files_in(tmp_path)) == (before, ["cases.jsonl"])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_pydantic_evals_loads_the_dataset_of_the_guide() -> None:
     evals = pytest.importorskip("pydantic_evals")
     async with LocalCluster() as cluster:

@@ -19,7 +19,7 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
     return Cli(monkeypatch, capsys)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0.5, pytest.param(5, marks=pytest.mark.long)])
 def test_the_tests_of_a_new_project_pass_with_plain_pytest(
     cli: Cli, tmp_path: Path, seconds: float

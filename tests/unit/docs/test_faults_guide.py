@@ -40,7 +40,6 @@ def run_pytest(project: Path, shop: str, *searches: str) -> str:
     ).stdout
 
 
-@pytest.mark.gate
 def test_the_search_and_the_printed_expression_fail_as_shown(tmp_path: Path) -> None:
     patient = "await explore(refund_once, seconds=200)"  # it ends at the failure
     (repeat,) = re.findall("Repeat it with: (.*)", SHOWN)

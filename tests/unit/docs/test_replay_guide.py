@@ -17,7 +17,7 @@ from tests.support.waiting import eventually
 PAGE = Page("guides/replay.md")
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_an_edited_prompt_is_shown_and_predicted(tmp_path, monkeypatch):
     async def start(*arguments):
         env = {**os.environ, "COORD_ENDPOINTS": node.address, "PYTHONPATH": str(DOCS.parent)}

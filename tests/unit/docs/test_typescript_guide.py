@@ -88,7 +88,7 @@ def cuts_the_first_stream(app, streams):
     return proxy
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_the_generated_client_submits_streams_and_waits(tmp_path):
     needs_node()
     (tmp_path / "node_modules").symlink_to(NODE_DIR / "node_modules")

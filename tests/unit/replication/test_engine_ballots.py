@@ -26,7 +26,7 @@ def test_votes_are_hardly_ever_split(size: int, dead: int, pace: Pace, worst_s: 
     assert max(one.seconds for one in found) < worst_s, found
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "pace", "median_s", "worst_s"),
     [(3, IDLE, 0.097, 0.3), (5, BUSY, 0.22, 0.65)],

@@ -67,7 +67,7 @@ HOSTILE: dict[str, Callable[[], bytes]] = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", HOSTILE)
 def test_a_hostile_frame_is_refused_and_takes_little(kind: str) -> None:
     """Of 60 MB of empty lists 4.4 GB were made."""

@@ -32,14 +32,6 @@ def test_the_tests_of_every_mutant_exist() -> None:
         assert not name or name.partition("[")[0] in functions, test
 
 
-def test_ci_runs_the_tests_of_every_mutant() -> None:
-    for test in sorted({test for one in MUTANTS for test in one.tests}):
-        file, _, name = test.partition("::")
-        source = (ROOT / file).read_text(encoding="utf-8")
-        left_to_gate = re.findall(r"mark\.gate\b.*?def (test_\w+)", source, re.DOTALL)
-        assert not [one for one in left_to_gate if name.partition("[")[0] in ("", one)], test
-
-
 def test_names_are_unique() -> None:
     names = [one.name for one in MUTANTS]
     assert len(names) == len(set(names)) >= 40

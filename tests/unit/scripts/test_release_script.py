@@ -129,11 +129,6 @@ def test_no_test_runs_twice_and_a_failure_stays(tmp_path):
     assert (tmp_path / "runs").read_text() == "good "
 
 
-def test_the_gate_runs_the_tests_that_ci_leaves_to_it(clone):
-    marked = calls_in(shell(clone, "scripts/test-release --gate").stdout)[0]
-    assert marked[:5] == ["test", "--all", "-m", "gate and not long", "--no-skips"]
-
-
 def selected_by_gate(clone: Path, part: str) -> str:
     """Return the IDs of the tests that a part of the gate runs, one to a line."""
     output = shell(clone, "scripts/test-release --gate").stdout
@@ -143,7 +138,7 @@ def selected_by_gate(clone: Path, part: str) -> str:
     return subprocess.check_output(command, cwd=ROOT, text=True)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_the_gate_upgrades_from_every_release(clone):
     selected = selected_by_gate(clone, "upgrades")
     for release in RELEASES:
@@ -152,7 +147,7 @@ def test_the_gate_upgrades_from_every_release(clone):
         assert f"every_kind_survives_a_rolling_upgrade[{[*RELEASES][-1]}-{ending}]" in selected
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 def test_the_gate_has_every_nemesis_and_every_workload(clone):
     selected = selected_by_gate(clone, "chaos")
     nemeses, workloads = zip(*re.findall(r"_once\[(.+)/(.+)\]", selected), strict=True)

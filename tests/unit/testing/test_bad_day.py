@@ -298,7 +298,7 @@ class Day:
         assert len(keys) == len(world.served) == 3 * len(self.customers)
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("edit", ["code", "setting"])
 async def test_a_bad_day(cluster: LocalCluster, edit: str) -> None:
     day = Day(cluster, edit, copies=1)

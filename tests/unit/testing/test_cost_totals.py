@@ -212,7 +212,7 @@ async def test_a_label_that_is_tracked_again_counts_nothing_twice(cluster) -> No
         await client.history.set_cost_label("ninth")
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("flood", ["model", "user", "queue"])
 async def test_a_flood_costs_no_other_tenant_its_totals(cluster, flood) -> None:
     client = cluster.client

@@ -108,7 +108,7 @@ async def forks_of(cluster: LocalCluster, source: Any, first: int = 0) -> list[A
     return [await source.fork(after=after) for after in range(first, length + 1)]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("hours", [pytest.param(0, marks=pytest.mark.long), 30])
 @pytest.mark.parametrize(
     ("function", "expected"),

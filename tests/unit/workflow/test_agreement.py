@@ -106,7 +106,7 @@ def refusal_of(data: Any) -> str | None:
     return None if refused is None else refused.message[:100]
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DEFINITIONS)
 def test_the_client_finds_every_mistake_that_a_node_would(name: str) -> None:
     assert refusal_of(DEFINITIONS[name]) is None

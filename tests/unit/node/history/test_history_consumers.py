@@ -219,7 +219,7 @@ def test_an_outdated_catalog_hides_no_moved_runs_from_an_erasure(tmp_path: Path)
         assert (list(tmp_path.glob("*.db")), gaps(store)) == ([], [(1, 1, "damaged")])
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other", [{"queue": "other"}, {"fairness_key": "other"}, {"labels": {"tenant": "other"}}]
 )

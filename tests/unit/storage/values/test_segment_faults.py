@@ -11,7 +11,7 @@ from tests.support.segment_bugs import PLANTED
 from tests.support.segment_trials import FAULTS, PATH, at_every_operation, settle, values
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize(
     ("seed", "stride"),
@@ -24,7 +24,7 @@ def test_a_fault_at_any_operation_breaks_no_promise(fault: str, seed: int, strid
     assert at_every_operation(fault, seed, stride) > 150
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", PLANTED)
 def test_a_planted_bug_is_caught(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant, fault, words = PLANTED[bug]

@@ -45,7 +45,6 @@ def test_every_kind_has_a_mistake():
     assert {kind for kind, _ in MISTAKES} == set(Kind)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(("kind", "scenario"), MISTAKES)
 async def test_its_kind_reveals_the_mistake(kind, scenario):
     deploy = planted.next_agent if kind == "deploy" else None
@@ -107,7 +106,6 @@ async def fragile(ctx: Context) -> None:
     await ctx.step(lambda: None)
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("function", [needs_all_attempts, fragile])
 async def test_a_task_that_the_faults_exhaust_is_no_failure(function):
     async def scenario(cluster):

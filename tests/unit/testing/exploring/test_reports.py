@@ -103,7 +103,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scenario", "kind"),
     [(planted.write_without_fence_in_thread, "freeze"), (planted.tolerates_one_repeat, "crash")],
@@ -142,7 +142,7 @@ async def hangs(ctx: Context) -> None:
         await asyncio.Event().wait()
 
 
-@pytest.mark.gate
+@pytest.mark.slow
 async def test_a_stuck_scenario_is_explained():
     error = await failure(running(waits))
     assert re.search(r"is stuck: .* it still waits at .*test_reports.py:\d+\n", str(error))
