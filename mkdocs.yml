@@ -129,6 +129,7 @@ nav:
           - reference/cost-totals.md
           - reference/frameworks.md
           - reference/chat.md
+          - reference/coding-assistants.md
           - reference/testing.md
           - reference/worker.md
           - reference/process-changes.md
