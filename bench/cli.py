@@ -55,7 +55,6 @@ QUICK_TIMING = Timing(
     model_call_s=0.1,
     retention_s=10.0,
     starved_s=4.0,
-    steady_workers=2,
     blob_bytes=32 << 20,
     workspace_files=200,
     workspace_steps=10,
@@ -123,6 +122,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--record-inputs", action="store_true", help="also measure agents that record inputs")
     add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
     add("--retention", type=duration_s, metavar="S", help="of runs in steady (default 600)")
+    add("--workers", type=at_least_one, metavar="N", help="worker processes in steady (default 2)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick 1")
     add("--duration", type=duration_s, metavar="S", help="of one point (default 5; quick 1)")
@@ -163,6 +163,7 @@ def _timing(found: argparse.Namespace) -> Timing:
         waiting_runs=found.waiting or base.waiting_runs,
         active_agents=found.active or base.active_agents,
         retention_s=found.retention or base.retention_s,
+        steady_workers=found.workers or base.steady_workers,
         warmup_s=base.warmup_s if found.warmup is None else found.warmup,
         duration_s=base.duration_s if found.duration is None else found.duration,
     )

@@ -24,7 +24,7 @@ START_GAP_S = 0.01
 MAX_SUBMITTING = 1_000  # one batch; more would spend their timeout in the client's queue
 GIVE_UP_S = 120.0
 
-agent = Agent()
+agent = Agent(strict=True)
 
 
 async def think(seconds: float) -> str:

@@ -4,7 +4,7 @@ import sys
 
 from agentnode import Agent, Context
 
-agent = Agent()
+agent = Agent(strict=True)
 
 
 async def double(number: int) -> int:

@@ -59,7 +59,7 @@ class Timing:
     model_call_s: float = 1.0
     retention_s: float = DEFAULT_RETENTION_S  # of finished runs in `steady`
     starved_s: float = 120.0
-    steady_workers: int = 16  # processes
+    steady_workers: int = 2  # processes, for every system
     fleet: int = 1_000  # workers with one slot; a single worker gets ten times as many slots
     fleet_run_s: float = 20.0  # also the duration of the overload
     blob_bytes: int = 1 << 30

@@ -22,8 +22,6 @@ from bench.scenarios.agent_run import agent_job
 from bench.scenarios.concurrency.active_agents import OUTCOME_BYTES, slots_for
 from bench.sustained.memory import MB
 from bench.systems.base import System
-from bench.systems.coord import CoordSystem
-from coord.common.machine import usable_cpus
 
 MAX_MEMORY_BYTES = 12e9
 MAX_DISK_BYTES = 20e9
@@ -151,8 +149,6 @@ def deployed(bench: Bench, system: System, agents: int) -> Iterator[Deployment]:
     own = system.another()
     own.retain(timing.retention_s)
     workers = timing.steady_workers
-    if not isinstance(own, CoordSystem):
-        workers = min(workers, usable_cpus())  # other systems get their best setting
     slots = -(-slots_for(agents) // workers)
     with (
         bench.fresh(own),
