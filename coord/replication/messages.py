@@ -6,12 +6,13 @@ grows with each run of the sender, and `number`, which grows with each message o
 append          the entries or heartbeat of a leader: prev_index, prev_term, entries
                 [[term, command]], commit, append (its own number, which `ack` and `seen` repeat),
                 read (ReadIndex), fresh (a confirmed timestamp of the follower, which bounds the
-                age of its state)
+                age of its state), turn (the node that may take a snapshot, if any asks)
 ack             the answer of a follower once its promise is durable: append, next, success, reset,
                 read, mark (a timestamp on the follower's clock), promise_ms (for a leader lease),
-                condition (see `raft.health`; omitted by a node that is fit)
+                condition (see `raft.health`; omitted by a node that is fit), wants_turn (see
+                `raft.snapshots.turns`; omitted if false)
 seen            the answer of a follower before that: it is alive and follows, and promises nothing:
-                append, read, mark, promise_ms, condition, full (its disk is full)
+                append, read, mark, promise_ms, condition, wants_turn, full (its disk is full)
 vote_request    last_index, last_term, forced (by a leadership transfer)
 vote            a vote, granted for `term`
 pre_vote        the question whether the receiver would vote for the sender in term `wanted`:
@@ -77,6 +78,10 @@ def _is_condition(value: object) -> bool:
 
 def _is_bytes(value: object) -> bool:
     return type(value) is bytes
+
+
+def _is_text(value: object) -> bool:
+    return type(value) is str
 
 
 def _is_word(value: object) -> bool:
@@ -211,15 +216,16 @@ def is_members(fields: object) -> TypeGuard[Message]:
 
 
 # These fields may be missing, because peers of an older version do not send them.
+_OF_REPLIES: Mapping[str, _Check] = {
+    "mark": _is_number,
+    "promise_ms": _is_number,
+    "condition": _is_condition,
+    "wants_turn": _is_flag,
+}
 _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
-    "append": {"fresh": _is_confirmed_mark},
-    "ack": {"mark": _is_number, "promise_ms": _is_number, "condition": _is_condition},
-    "seen": {
-        "mark": _is_number,
-        "full": _is_flag,
-        "promise_ms": _is_number,
-        "condition": _is_condition,
-    },
+    "append": {"fresh": _is_confirmed_mark, "turn": _is_text},
+    "ack": _OF_REPLIES,
+    "seen": {**_OF_REPLIES, "full": _is_flag},
     "pre_vote": {"condition": _is_condition},
 }
 

@@ -37,6 +37,7 @@ class Answers:
         self._account = context.account
         self._progress = context.account.current
         self._now = context.now
+        self._turns = context.turns
         self._reads = reads
         self._reading = reading
         self._sending = sending
@@ -66,6 +67,8 @@ class Answers:
         if "append" in message:
             progress.conditions[peer_id] = message.get("condition", Condition.FIT)
             progress.staleness.answered(peer_id, message, self._staleness)
+        if "wants_turn" in message:
+            self._turns.requested(peer_id, self._now())
         return progress
 
     def _confirm(self, progress: LeaderProgress, peer_id: str, message: Message) -> None:

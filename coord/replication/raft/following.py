@@ -79,6 +79,8 @@ class Following:
             verdict = pass_over(append, commit_index)
         self._answering = (message["append"], message["read"])
         self._staleness.confirmed(message.get("fresh", ()))
+        if "turn" in message:
+            self._context.turns.named(message["turn"], now)
         self._engine.receive(peer_id, verdict.to_engine)
         if (answer := verdict.answer) is not None:
             self.answer(peer_id, answer.next_index, answer.success, answer.reset)
@@ -161,3 +163,5 @@ class Following:
     def _add_condition(self, reply: Message) -> None:
         if condition := self._context.health.reported:
             reply["condition"] = int(condition)
+        if self._context.turns.is_asking:
+            reply["wants_turn"] = True

@@ -16,6 +16,7 @@ from coord.replication.raft.membership.own_join import OwnJoin
 from coord.replication.raft.outbox import Outbox
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.replica_ports import Boot, ReplicaPorts
+from coord.replication.raft.snapshots.turns import SnapshotTurns
 from coord.replication.recovery import first_membership, membership_of
 from coord.replication.settings import ReplicaSettings
 
@@ -60,6 +61,7 @@ class ReplicaContext:
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
         self.health = Health(self.log, self.engine, settings)
+        self.turns = SnapshotTurns(self_id)
         self.account = LeaderAccount(
             self.electorate, self.engine, self.connected, settings, ports.real_now
         )

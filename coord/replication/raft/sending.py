@@ -28,6 +28,7 @@ class Sending:
         self._now = context.now
         self._heartbeat_s = context.settings.heartbeat_s
         self._outbox = context.outbox
+        self._turns = context.turns
         self._reads = reads
         self._transfer = transfer
 
@@ -78,6 +79,8 @@ class Sending:
             "commit": commit,
             "entries": pairs,
         }
+        if self._turns.holder:
+            message["turn"] = self._turns.holder
         taken = self._outbox.transmit(peer_id, message)
         if taken:
             flow.sent(number, size, commit)

@@ -30,6 +30,8 @@ from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError
 FEWEST_ENTRIES = 10_000  # between two snapshots, however small the state
 REPLAY_COST = 4  # applying a byte of the log takes at least as long as writing this many of state
 CATCHING_UP_ENTRIES = 1_000  # with more to apply, a node is catching up
+SMALL_STATE_BYTES = 1 << 20  # written too quickly to wait for a turn
+OVERDUE = 1.5  # times `snapshot_bytes`: with that much new log, a node stops waiting for its turn
 RETRY_S = 1.0  # after the first failed attempt; doubled after each further one
 MAX_RETRY_S = 300.0
 MAX_FULL_RETRY_S = 30.0  # after a full disk: room can appear at any time
@@ -60,6 +62,8 @@ class SnapshotExchange:
         self._account = context.account
         self._connected = context.connected
         self._first = context.first
+        self._turns = context.turns
+        self._health = context.health
         self._machine = machine
         self._worker = worker
         self._state_replaced = state_replaced
@@ -93,25 +97,43 @@ class SnapshotExchange:
 
     def take_if_due(self) -> None:
         """Begin to take a snapshot if enough has been written since the last one, or if it would
-        free the space of values."""
+        free the space of values, once it is this node's turn."""
         leading = self._account.while_leading()
         sent = [sender.meta.index for sender in leading.snapshots.values()] if leading else []
         self._values.sending(sent)
-        if self._taker.busy or self._sending_from is not None or self._installing is not None:
+        now = self._ports.now()
+        is_free = self._is_free(now)
+        is_wanted = is_free and self._is_wanted()
+        is_large = self._taker.bytes_taken >= SMALL_STATE_BYTES
+        is_asking = (is_wanted and is_large) or (
+            self.is_taking and (is_large or self._turns.is_asking)
+        )
+        self._turns.tick(now, is_asking=is_asking, leads=leading is not None)
+        if not is_free:
             return
-        if self._failures and self._ports.now() < self._retry_at:
-            return
-        index = self._engine.applied_index
-        done, _ = self._compacted
-        if index > done and self._is_due(index - done):
+        if is_wanted and (not is_large or self._is_urgent() or self._turns.may_begin(now)):
             self.take()
         elif self.wipe is not None and not self.wipe.is_done:
             self.wipe.advance(self.latest.index if self.latest else 0, self.take, self._purge_older)
-        elif self._values.may_collect:
-            if index > done and self.upkeep.wants_snapshot:
-                self.take()
-            elif self.upkeep.wants_purge and not sent:
-                self._worker.run(lambda store: store.purge(1), self._purged)
+        elif self._values.may_collect and self.upkeep.wants_purge and not sent:
+            self._worker.run(lambda store: store.purge(1), self._purged)
+
+    def _is_free(self, now: float) -> bool:
+        if self._taker.busy or self._sending_from is not None or self._installing is not None:
+            return False
+        return not self._failures or now >= self._retry_at
+
+    def _is_wanted(self) -> bool:
+        entries = self._engine.applied_index - self._compacted[0]
+        is_wiping = self.wipe is not None and not self.wipe.is_done  # it takes its own snapshots
+        frees_values = not is_wiping and self._values.may_collect and self.upkeep.wants_snapshot
+        return entries > 0 and (self._is_due(entries) or frees_values)
+
+    def _is_urgent(self) -> bool:
+        """Return whether waiting could prolong an alarm, or fill the disk."""
+        grown_bytes = self._log.size_bytes - self._compacted[1]
+        is_overdue = grown_bytes >= OVERDUE * self._settings.snapshot_bytes
+        return is_overdue or bool(self.alarms or self._health.faults)
 
     def _purge_older(self, done: Callable[[], None]) -> None:
         """Delete all but the latest snapshot, including the part of an abandoned transfer."""

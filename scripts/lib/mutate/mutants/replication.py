@@ -259,8 +259,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "snapshot-that-fails-is-tried-at-every-tick",
         "coord/replication/raft/snapshots/exchange.py",
-        "if self._failures and self._ports.now() < self._retry_at:",
-        "if False:",
+        "return not self._failures or now >= self._retry_at",
+        "return True",
         _SNAPSHOT_FAILS,
     ),
     mutant(
