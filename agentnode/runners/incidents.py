@@ -19,11 +19,9 @@ from agentnode.replay.calls.tries import waits_out_outages
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import aside_key
 from coord.client.journal_types import ASIDE_KEY
-from coord.common.task_options.table import OPTIONS
 
 _SUBJECT: Final = "the model provider"
-_POLICY: Final = ("max_attempts", "backoff_", "retry_jitter", "on_exhausted")
-_DEFAULTS: Final = {one.name: one.default or 0 for one in OPTIONS if one.name.startswith(_POLICY)}
+_POLICY_LEVEL: Final = 12  # below it, the cluster stores `Retry(3)` like no policy
 
 
 async def outlast_incident(
@@ -34,20 +32,18 @@ async def outlast_incident(
     if not (is_counted and waits_out_outages(run, None)) or run.services.hold:
         return failed
     with suppress(Exception):  # the failure must still be reported
-        if is_incident(error) and not await _has_policy(handler, run):
+        if is_incident(error) and not _may_have_policy(handler, run):
             pause_ms = outage_pause_ms(await _elapsed_ms(run), 0)
             if pause_ms is not None:
                 return replace(failed, retry_after_ms=round(pause_ms), fault=True, overloaded=True)
     return failed
 
 
-async def _has_policy(handler: Handler, run: Run) -> bool:
-    """The cluster knows the submitter's options, but stores `Retry(3)` like no policy."""
-    if handler.declaration is not None and handler.declaration().type.options.max_attempts:
+def _may_have_policy(handler: Handler, run: Run) -> bool:
+    """The declaration also covers tasks that were stored before the feature level was raised."""
+    if run.held.claim.has_retry_policy or run.held.claim.feature_level < _POLICY_LEVEL:
         return True
-    tasks = run.services.client().tasks
-    task = await tasks.get(run.held.claim.task_id, omit_payload=True, omit_large=True)
-    return any(getattr(task.spec, name) not in (0, usual) for name, usual in _DEFAULTS.items())
+    return bool(handler.declaration and handler.declaration().type.options.max_attempts)
 
 
 async def _elapsed_ms(run: Run) -> float:

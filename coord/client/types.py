@@ -201,6 +201,7 @@ class ClaimedTask(NamedTuple):
     release_problem: str = ""  # why that release cannot continue the task, if that is known
     is_bound: bool = False  # that release has created the task, so newer code must not run it
     under_lock: bool = False  # a caller's lock waits for this attempt if it is interrupted
+    has_retry_policy: bool = False  # it was given a retry option, even one that is the default
 
 
 @dataclass(frozen=True, slots=True)

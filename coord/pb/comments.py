@@ -187,6 +187,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.ClaimedTask.handover": "Not set for the task's first lease.",
     "coord.v1.ClaimedTask.has_hard_budgets": "The namespace has hard budgets, so model requests need admission: see TakeLimitRequest.",
     "coord.v1.ClaimedTask.has_pointers": "The payload, inputs or journal may contain pointers to large values: see coord.v1.Blobs.",
+    "coord.v1.ClaimedTask.has_retry_policy": "The task was given a retry option. One that equals the default counts from feature level 12.",
     "coord.v1.ClaimedTask.hedged": "A second copy of the task may run, with its own journal and idempotency keys.",
     "coord.v1.ClaimedTask.is_behind": "The worker must run the task with the code of that release.",
     "coord.v1.ClaimedTask.is_bound": "That release has created the task after a deploy, so newer code may misread its arguments.",

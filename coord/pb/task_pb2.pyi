@@ -196,7 +196,7 @@ class Gang(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., index: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class ClaimedTask(_message.Message):
-    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "max_lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers", "trace", "trace_seed", "baggage", "feeds_cache", "hedged", "has_hard_budgets", "release", "is_behind", "release_problem", "is_bound", "under_lock", "queued_ms", "submitted_unix_ms")
+    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "max_lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers", "trace", "trace_seed", "baggage", "feeds_cache", "hedged", "has_hard_budgets", "release", "is_behind", "release_problem", "is_bound", "under_lock", "has_retry_policy", "queued_ms", "submitted_unix_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -246,6 +246,7 @@ class ClaimedTask(_message.Message):
     RELEASE_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     IS_BOUND_FIELD_NUMBER: _ClassVar[int]
     UNDER_LOCK_FIELD_NUMBER: _ClassVar[int]
+    HAS_RETRY_POLICY_FIELD_NUMBER: _ClassVar[int]
     QUEUED_MS_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
@@ -283,9 +284,10 @@ class ClaimedTask(_message.Message):
     release_problem: str
     is_bound: bool
     under_lock: bool
+    has_retry_policy: bool
     queued_ms: int
     submitted_unix_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: bool = ..., hedged: bool = ..., has_hard_budgets: bool = ..., release: _Optional[str] = ..., is_behind: bool = ..., release_problem: _Optional[str] = ..., is_bound: bool = ..., under_lock: bool = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: bool = ..., hedged: bool = ..., has_hard_budgets: bool = ..., release: _Optional[str] = ..., is_behind: bool = ..., release_problem: _Optional[str] = ..., is_bound: bool = ..., under_lock: bool = ..., has_retry_policy: bool = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")

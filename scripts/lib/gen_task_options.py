@@ -122,6 +122,7 @@ class StoredOptions(NamedTuple):
     {stored_fields}
     debounce_user: int = 0  # the revision that created the submitter of a debounced task
     early: int = 0  # see `coord.core.tasks.declared.early`
+    explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
 
 def sets_stored_options(spec: TaskSpec) -> bool:
     """Return whether a spec sets any field of `StoredOptions`. Most do not."""

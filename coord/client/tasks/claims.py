@@ -290,6 +290,7 @@ def claimed_task(
         task.release_problem,
         task.is_bound,
         task.under_lock,
+        task.has_retry_policy,
     )
 
 

@@ -118,9 +118,11 @@ new level. The level never goes down.
               runs record the release of their code, and operators can retire one
     level 12  the locks and the retry of an interrupted attempt wait until it has stopped;
               the locks of named workspaces survive a restore;
+              a retry that has lost one lock releases its others again when it is parked;
               deleting a named blob needs a role in its namespace;
               a reader can be deadlocked through a writer that is not the first in the queue;
               a rejected model request with input tokens is booked as unknown, without a charge;
+              tasks and schedules record a retry policy that equals the defaults;
               runs can be paused, and can register cleanups;
               runs are pinned to releases, and operators move them between releases
 

@@ -54,6 +54,7 @@ from coord.core.tasks.pinning import set_pin
 from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
+from coord.core.tasks.retry_policy import POLICY_FIELDS, POLICY_LEVEL, has_retry_policy
 from coord.core.tasks.spec import TaskSpec
 
 _FORK: Final = "task_fork"
@@ -274,6 +275,9 @@ def _inherit_release(
 def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
     """Return the source's options, without its delay, cache, gang and pinned worker."""
     spec, needs = spec_of(source), source.needs
+    if ctx.level >= POLICY_LEVEL and not has_retry_policy(source.options):
+        for name in POLICY_FIELDS:
+            setattr(spec, name, 0)
     if needs is not None and takes_turns(source):
         needs = needs._replace(concurrency_key="", concurrency_limit=0)
     if needs is not None:

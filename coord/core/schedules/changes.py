@@ -12,6 +12,7 @@ from coord.core.base.table import GivenRow
 from coord.core.schedules.records import Schedule, decode_schedule
 from coord.core.schedules.state import ScheduleTables
 from coord.core.scheduling.declarations import DECLARATIONS_LEVEL
+from coord.core.tasks.retry_policy import POLICY_FIELDS, POLICY_LEVEL
 from coord.core.tasks.spec import StoredOptions
 
 MANUAL_LEVEL: Final = 10
@@ -80,7 +81,7 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
 
 def _settings(one: Schedule, level: int) -> tuple[Any, ...]:
     """Return what a put compares, besides the author. An option that spells out its default does
-    not count."""
+    not count, except that it gives the task a retry policy."""
     target: Any = one.target
     if level >= DECLARATIONS_LEVEL and not target.definition:
         given = dict(target.options)
@@ -88,7 +89,8 @@ def _settings(one: Schedule, level: int) -> tuple[Any, ...]:
         if given.get("backoff_initial_ms", 0) > defaults["backoff_max_ms"]:
             del defaults["backoff_max_ms"]  # its default grows with the initial backoff
         options = [pair for pair in target.options if defaults.get(pair[0]) != pair[1]]
-        target = target._replace(options=tuple(options))
+        has_policy = level >= POLICY_LEVEL and any(map(given.get, POLICY_FIELDS))
+        target = (target._replace(options=tuple(options)), has_policy)
     return (one.timing, one.policy, target, one.payload)
 
 

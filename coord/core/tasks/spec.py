@@ -88,6 +88,7 @@ class StoredOptions(NamedTuple):
     debounce_max_wait_ms: int = 0
     debounce_user: int = 0  # the revision that created the submitter of a debounced task
     early: int = 0  # see `coord.core.tasks.declared.early`
+    explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:

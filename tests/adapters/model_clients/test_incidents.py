@@ -6,6 +6,7 @@ import json
 import struct
 import zlib
 from base64 import b64encode
+from functools import partial
 
 import pytest
 
@@ -21,6 +22,8 @@ from botocore.exceptions import ConnectionClosedError, EndpointConnectionError, 
 from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, current_context
 from coord.client import LimitBudget
 from coord.integrations.usage import metered, overloaded
+from coord.node.rpc import server
+from tests.support.deployments import checked_cluster
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import CLAUDE, GPT, WAYS
 from tests.support.provider_formats import TEXT
@@ -114,6 +117,7 @@ async def test_a_lasting_error_kills_the_task_and_a_retry_waits_again(cluster):
         (500, False, {}, {}),
         (500, True, {"retry": Retry(3)}, {}),
         (500, True, {}, {"retry": Retry(backoff_initial_ms=10)}),
+        (500, True, {}, {"retry": Retry(backoff_max_ms=60_000)}),
         (400, True, {}, {}),
         ("timeout", True, {}, {}),
     ],
@@ -124,6 +128,58 @@ async def test_other_failures_use_attempts(cluster, action, strict, declared, su
     cluster.work(agent)
     with pytest.raises(TaskFailedError):
         await (await task.options(**submitted).submit()).result()
+    assert len(provider.requests) == 3
+
+
+@pytest.mark.parametrize("policy", [{}, {"max_attempts": 3}], ids=str)
+@pytest.mark.parametrize(
+    "way", ["function", "name", "early", "child", "node", "schedule", "fork", "retry", "restart"]
+)
+async def test_a_policy_that_equals_the_defaults_counts(cluster, way, policy):
+    agent, tasks = Agent(strict=True), cluster.client.tasks
+    ask = asking(provider := Provider(500))
+
+    @agent.task(priority=1)
+    async def work(ctx: Context, restarts: bool = False) -> None:
+        await (ctx.restart(False) if restarts else ask(ctx))
+
+    chosen = work.options(retry=Retry(**policy))
+
+    @agent.task(retry=Retry(1))
+    async def parent(ctx: Context) -> None:
+        await ctx.call(chosen)
+
+    @agent.workflow()
+    def flow():
+        return chosen.node()
+
+    if way == "early":
+        await tasks.submit("default", b"false", type="work", **policy)
+    cluster.work(agent)
+    await cluster.advance(1)
+    if way == "name":
+        await tasks.submit("default", b"false", type="work", **policy)
+    elif way == "schedule":
+        for one in work, chosen:
+            await cluster.client.schedules.put("s", "@yearly", task=one.spec())
+        await cluster.client.schedules.trigger("s")
+    elif way in ("fork", "retry"):
+        handle = await chosen.options(delay_ms=1_000).submit()
+        await handle.cancel()
+        await getattr(tasks, way)(handle.task_id, **{"after": 0} if way == "fork" else {})
+    elif way in ("child", "node"):
+        await (parent.submit() if way == "child" else flow.start())
+    elif way != "early":
+        await chosen.submit(way == "restart")
+    await cluster.advance(30)
+    assert min(len(provider.requests), 4) == (3 if policy else 4)
+
+
+async def test_failures_use_attempts_until_the_cluster_records_policies(monkeypatch):
+    monkeypatch.setattr(server, "Driver", partial(server.Driver, founding_level=11))
+    async with checked_cluster() as cluster:
+        with pytest.raises(TaskFailedError):
+            await (await start(cluster, asking(provider := Provider(500)))).result()
     assert len(provider.requests) == 3
 
 

@@ -31,6 +31,7 @@ from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Hints, ReleasePin, Task
 from coord.core.tasks.releases import Lineage
+from coord.core.tasks.retry_policy import marked_if_explicit
 from coord.core.tasks.spec import StoredOptions, TaskSpec, sets_stored_options, stored_options
 from coord.core.tasks.states import CANCELLED, READY
 from coord.core.tasks.tables import TaskTables
@@ -176,7 +177,7 @@ def options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> StoredOption
     """Return the options that a task stores, adjusted where one depends on something else."""
     if not sets_stored_options(spec):
         return _DEFAULTS if ctx.level else _LEVEL_0_DEFAULTS
-    options = stored_options(spec)
+    options = marked_if_explicit(ctx.level, spec, stored_options(spec))
     if not spec.backoff_max_ms and options.backoff_initial_ms > options.backoff_max_ms:
         options = options._replace(backoff_max_ms=options.backoff_initial_ms)
     if spec.max_lost_leases > ctx.limits.max_attempts:

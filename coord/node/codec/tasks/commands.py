@@ -55,6 +55,7 @@ from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.retry_policy import has_retry_policy
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import FlowNode
 from coord.node.codec.compressed import Compressible
@@ -311,6 +312,7 @@ class ClaimResponse:
                 claimed.under_lock = True
             if task.queue[0] in state.task_tables.scheduling.hard_budgets:
                 claimed.has_hard_budgets = True
+            claimed.has_retry_policy = has_retry_policy(task.options)
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read, node)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):

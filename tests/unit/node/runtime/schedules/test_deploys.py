@@ -202,7 +202,9 @@ async def test_another_spelling_changes_nothing(cluster) -> None:
         assert await put(*first) != "unchanged"
         assert [await put(*one) for one in others] == ["unchanged"] * len(others)
     spelled_out = TaskSpec("q", max_attempts=StoredOptions().max_attempts)
-    assert await put(every_ms=hours(1), catch_up_ms=hours(1), task=spelled_out) == "unchanged"
+    assert await put(every_ms=hours(1), catch_up_ms=hours(1), task=spelled_out) == "updated"
+    same_policy = TaskSpec("q", backoff_max_ms=StoredOptions().backoff_max_ms)
+    assert await put(every_ms=hours(1), task=same_policy) == "unchanged"
 
 
 async def test_a_new_timing_keeps_overdue_times_and_a_backfill(cluster) -> None:
