@@ -19,8 +19,7 @@ OVERLOAD_CODES: Final = (
     "throttlingException",
 )
 _INCIDENT_CODES: Final = (*OVERLOAD_CODES, "api_error", "server_error", "internalServerException")
-GATEWAY_STATUSES: Final = (502, 504, *range(520, 529))  # the model may still have answered
-_INCIDENT_STATUSES: Final = (500, 503, 529, *GATEWAY_STATUSES)
+_INCIDENT_STATUSES: Final = (500, 502, 503, 504, *range(520, 530))
 # A read timeout is missing, because a long answer would exceed it, and be billed, on every try.
 _CONNECTION_ERRORS: Final = frozenset(
     {"NetworkError", "ConnectTimeout", "RemoteProtocolError", "ConnectionError"}

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from agentnode.base.limits import enclosing_blocks
 from agentnode.base.model_calls import REJECTED, STARTED, UNKNOWN, WITHDRAWN
-from agentnode.base.model_errors import GATEWAY_STATUSES
 from agentnode.base.spending import UNCOUNTED_CHARGE
 from agentnode.base.tracing import note_model_call
 from agentnode.errors import TaskCancelledError
@@ -97,16 +96,13 @@ class ModelRequest:
             call = {"latency_ms": self._latency_ms(), **call, "request": self._start["request"]}
             self._origin.bill(call, charges, requested_model or self._start["model"], in_step=True)
 
-    def rejected(self, status: int = 0) -> None:
-        """End a request that got an error status, or no connection. A gateway's error is reported
-        as unknown, but charges nothing, or the retries of an outage would use up the budgets."""
+    def rejected(self) -> None:
+        """End a request that got an error status, or no connection."""
         if self._ending.acquire(blocking=False) and self._origin.spending.follows_requests:
             budgets = self._start["charges"]
             for name, block in self._origin.blocks.items():
                 block.rejections += not budgets or name in budgets
                 block.counts_models |= name in budgets
-            if status in GATEWAY_STATUSES:  # tokens on a rejection mean that it may be billed
-                self._start["input_tokens"] = self._start["estimated_tokens"] or 1
             self._end(REJECTED, budgets)
 
     def unknown(self, at_least: Mapping[str, int] | None = None) -> None:

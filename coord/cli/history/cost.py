@@ -157,7 +157,7 @@ async def cost(
     if rejected := report.total.rejected_calls:
         note(
             f"rejected requests, which charge no budget and do not count as calls: {rejected:,};"
-            " the provider may still bill any that ended with HTTP 500"
+            " the provider may still bill any that ended with HTTP 500, 502 or 504"
         )
     show_age(allowed)
 

@@ -121,7 +121,6 @@ new level. The level never goes down.
               a retry that has lost one lock releases its others again when it is parked;
               deleting a named blob needs a role in its namespace;
               a reader can be deadlocked through a writer that is not the first in the queue;
-              a rejected model request with input tokens is booked as unknown, without a charge;
               tasks and schedules record a retry policy that equals the defaults;
               runs can be paused, and can register cleanups;
               runs are pinned to releases, and operators move them between releases

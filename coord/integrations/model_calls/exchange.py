@@ -55,10 +55,10 @@ class Exchange:
         reply = self.reply
         return self.is_open and reply is not None and reply.has_ended and not self.tokens.total
 
-    def reject(self, status: int = 0) -> None:
+    def reject(self) -> None:
         """End a request that got an error status, or no connection."""
         if self._close():
-            self._request.rejected(status)
+            self._request.rejected()
             self._notify()
 
     def withdraw(self) -> None:

@@ -170,7 +170,7 @@ class Observation:
     def answered(self, response: Any, *, is_async: bool) -> None:
         """Take a response whose body may be yet to arrive."""
         if response.status_code >= errors.FIRST_ERROR_STATUS:
-            self._exchange.reject(response.status_code)
+            self._exchange.reject()
             return
         if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:  # the next request counts
             self._exchange.withdraw()

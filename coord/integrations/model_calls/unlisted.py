@@ -35,7 +35,7 @@ class UnlistedRequest:
         self.on_end: list[Callable[[object], None]] = []
         self._request, self._open_exchange = request, open_exchange
 
-    def reject(self, _status: int = 0) -> None:
+    def reject(self) -> None:
         """End the request without a record."""
         self.is_open = False
         while self.on_end:

@@ -10,7 +10,6 @@ from contextvars import ContextVar
 from typing import Any
 
 from agentnode import AsyncTaskContext, TaskContext
-from agentnode.base.model_errors import causes_of, status_of
 from coord.client.durations import Duration
 from coord.integrations.model_calls import admission, errors, http
 from coord.integrations.model_calls.budgets import Budgets, Prices, Tokens, prices_of
@@ -196,7 +195,7 @@ class Watch:
             prompt = Prompt(self._model, Tokens(0, TYPICAL_OUTPUT_TOKENS))
             exchange = self._open(self._chain(), prompt, "")
             if is_rejected:
-                exchange.reject(max(map(status_of, causes_of(error))))
+                exchange.reject()
             else:
                 exchange.settle()
 

@@ -61,10 +61,10 @@ async def test_no_attempt_is_used_and_lost_requests_are_unknown(cluster, way):
     assert (await handle.result(), len(provider.requests)) == (TEXT, 7)
     assert (await cluster.client.tasks.get(handle.task_id)).overloads == 6
     await cluster.advance(10)
-    assert (await cluster.client.history.cost()).total.unknown_calls == 5
+    assert (await cluster.client.history.cost()).total.unknown_calls == 2
 
 
-async def test_gateway_errors_are_unknown_but_use_up_no_budget(cluster):
+async def test_gateway_errors_are_rejected_and_use_up_no_budget(cluster):
     await cluster.client.limits.set("tokens", budget=LimitBudget(200))
     ways = Provider(502, 504, 524, 500, "ok").ways()
 
@@ -74,7 +74,7 @@ async def test_gateway_errors_are_unknown_but_use_up_no_budget(cluster):
     assert await (await start(cluster, work)).result(timeout_ms=600_000) == TEXT
     await cluster.advance(10)
     total = (await cluster.client.history.cost()).total
-    assert (total.unknown_calls, total.rejected_calls) == (3, 1)
+    assert (total.unknown_calls, total.rejected_calls) == (0, 4)
     assert (await cluster.client.limits.get("tokens")).spent == 120
 
 

@@ -38,7 +38,6 @@ from coord.core.tasks.tables import TaskTables
 MAX_OPEN: Final = 256
 """The open requests that one lease keeps. Further ones count only if their end is reported."""
 
-_GATEWAY_LEVEL: Final = 12
 _MAX_TOKENS: Final = 10**15
 _UNNAMED: Final = ""  # in `Requests.released`, for a request that has named no budget
 
@@ -125,10 +124,7 @@ def _end(accounts: Accounts, requests: Requests, call: ReportedCall, charged: Am
         names = {TOKENS, *_declared(accounts.task)}
         named = names & dict(call.charges).keys()
         requests.released |= named if call.charges else {TOKENS, _UNNAMED}
-        if call.input_tokens and accounts.ctx.level >= _GATEWAY_LEVEL:
-            _book_unknown(accounts, call, {})  # a gateway has failed, so the model may have read it
-        else:
-            accounts.bookings.append(Booking(_without_usage(call, CallKind.REJECTED), wall_ms))
+        accounts.bookings.append(Booking(_without_usage(call, CallKind.REJECTED), wall_ms))
 
 
 def _end_unknown(

@@ -291,8 +291,7 @@ export enum ModelCall_Kind {
   BILLED = 0,
 
   /**
-   * An error status, or no connection. It costs nothing. With `input_tokens`, the provider may
-   * still bill it, so from feature level 12 it is listed as unknown.
+   * An error status, or no connection. It costs nothing.
    *
    * @generated from enum value: KIND_REJECTED = 1;
    */
