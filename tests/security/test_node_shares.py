@@ -60,3 +60,13 @@ async def test_guesses_are_limited_without_locking_others_out(
     assert [await guesses(user, "home") for user in "xyz"] == [10, 10, 0]
     assert await node.check("ann", "right", "right", "home:2")
     assert await guesses("ann", "home") == 10
+
+
+async def test_a_burst_of_correct_logins_counts_as_no_failure(monkeypatch) -> None:
+    monkeypatch.setattr(logins.Logins, "_compare", staticmethod(str.__eq__))
+    node = logins.Logins()
+    assert all(await asyncio.gather(*[node.check("ann", "x", "x", f"h{n}:1") for n in range(40)]))
+    flood = [node.check(user, "x", "x", "home:1") for user in ["ann"] * 100 + ["bob"]]
+    outcomes = await asyncio.gather(*flood, return_exceptions=True)
+    assert outcomes[:40] + outcomes[-1:] == [True] * 41
+    assert not any("failed" in str(one) for one in outcomes)

@@ -19,6 +19,7 @@ from coord.security.passwords import is_password, nobodys_hash
 
 AT_ONCE: Final = 2
 MAX_WAITING: Final = 64
+_MAX_WAITING_PER_PAIR: Final = 48
 _RETRY_AFTER_MS: Final = 1_000
 _BURST: Final = 10  # wrong passwords at once
 _PER_S: Final = 0.2
@@ -26,12 +27,18 @@ _MAX_NAME_CHARS: Final = 256
 _MAX_KNOWN_PAIRS: Final = 10_000
 
 
+def _check_failures(counts: list[tuple[Rates, str]]) -> None:
+    if wait_s := max(rates.wait_s(key) for rates, key in counts):
+        raise errors.too_fast("too many failed login attempts", wait_s)
+
+
 class Logins:
     """The comparisons on one node."""
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(AT_ONCE, "coord-login")
-        self._waiting = 0
+        self._turns = asyncio.Semaphore(AT_ONCE)
+        self._waiting: list[str] = []  # the pair of each login in progress
         self._by_user = Rates(time.monotonic, burst=2 * _BURST, per_s=2 * _PER_S)
         self._by_host = Rates(time.monotonic, burst=2 * _BURST, per_s=_PER_S)
         # Half of the count by user, so that a single host cannot exhaust that.
@@ -48,20 +55,20 @@ class Logins:
         counts = [(self._by_pair, pair)]
         if pair not in self._known_pairs:
             counts += [(self._by_user, user), (self._by_host, host)]
-        wait_s = max(rates.wait_s(key) for rates, key in counts)
-        if wait_s:
-            raise errors.too_fast("too many failed login attempts", wait_s)
-        if self._waiting >= MAX_WAITING:
+        _check_failures(counts)
+        if len(self._waiting) >= MAX_WAITING or self._waiting.count(pair) >= _MAX_WAITING_PER_PAIR:
             raise errors.busy(_RETRY_AFTER_MS)
-        for rates, key in counts:
-            rates.take(key)
-        self._waiting += 1
+        self._waiting.append(pair)
         try:
-            is_right = await asyncio.get_running_loop().run_in_executor(
-                self._threads, self._compare, password, password_hash
-            )
+            async with self._turns:  # a login counts as failed only once its comparison begins
+                _check_failures(counts)
+                for rates, key in counts:
+                    rates.take(key)
+                is_right = await asyncio.get_running_loop().run_in_executor(
+                    self._threads, self._compare, password, password_hash
+                )
         finally:
-            self._waiting -= 1
+            self._waiting.remove(pair)
         if is_right:
             for rates, key in counts:
                 rates.give_back(key)
