@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Final
+from weakref import WeakKeyDictionary, WeakSet
 
 from agentnode.base.held import HeldTask
 from agentnode.base.logs import get_logger
@@ -20,6 +21,8 @@ from agentnode.errors import WorkerRefusedError
 
 _RETRY_S: Final = 0.5
 _REFUSED_S: Final = 60.0  # a cluster below feature level 3 may be raised to it
+# A client has a single offer, so the workers that share one declare the types of them all.
+_running: Final[WeakKeyDictionary[WorkersApi, WeakSet[Offer]]] = WeakKeyDictionary()
 
 
 class Offer:
@@ -40,6 +43,7 @@ class Offer:
         self._labels = labels
         self._resources = resources
         self._version = {"version": version} if version else {}
+        self._terms = labels, resources, version
         self._withheld: dict[tuple[str, int], Mapping[str, int]] = {}  # by task
         self._changed = asyncio.Event()
         self._log = get_logger("agentnode.offer")
@@ -65,10 +69,30 @@ class Offer:
     async def run(self) -> None:
         """Declare the offer now and after every change, until cancelled. Raises WorkerRefusedError
         when the cluster says that there can be no such offer."""
+        peers = _running.setdefault(self._workers, WeakSet())
+        if any(one._terms != self._terms for one in peers):
+            self._log.warning(
+                "workers that share a client overwrite each other's labels, resources and version:"
+                " give each worker its own Client"
+            )
+        peers.add(self)
+        for one in peers:
+            one._changed.set()
+        try:
+            await self._keep_declared(peers)
+        finally:
+            peers.discard(self)
+            for one in peers:
+                one._changed.set()
+
+    async def _keep_declared(self, peers: WeakSet[Offer]) -> None:
         declared: tuple[Sequence[str], Mapping[str, int]] | None = None
         while True:
             self._changed.clear()
-            wait_s, offer = None, (self._types, self._free())
+            types, each = self._types, [one._types for one in peers]
+            if len(each) > 1:  # an empty list stands for all types
+                types = sorted({name for one in each for name in one}) if all(each) else ()
+            wait_s, offer = None, (types, self._free())
             if offer != declared:
                 wait_s = await self._declare(*offer)
                 declared = offer if wait_s is None else None

@@ -190,3 +190,25 @@ def test_a_fault_names_a_time_that_can_be_waited() -> None:
     assert str(ServiceFault()) == "the service has failed"
     with pytest.raises(ValueError, match="retry_after_ms must be 0 to"):
         ServiceFault(retry_after_ms=-1)
+
+
+async def test_workers_that_share_a_client_serve_all_of_their_queues(cluster) -> None:
+    client, workers, running = cluster.client, {}, {}
+
+    async def handler() -> None:
+        pass
+
+    async def is_served(name: str) -> bool:
+        task = await client.tasks.submit(name, b"", type=name)
+        await cluster.advance(5)
+        return (await client.tasks.get(task.task_id)).state.name == "COMPLETED"
+
+    for name in "ab":
+        (registry := Registry()).task(name=name)(handler)
+        workers[name] = Worker(client, RegistryRunner(registry), config(queues=(name,)))
+        running[name] = asyncio.create_task(workers[name].run())
+        await cluster.advance(1)
+    for name in "ba":
+        assert all([await is_served(one) for one in workers])
+        workers.pop(name).stop()
+        await running[name]
