@@ -3,7 +3,8 @@
 The worker's own code gets the first try. If that would park a task that has another release, the
 worker returns the task instead, and its next claim runs in a process of that release. If that
 cannot continue it either, the task returns once more, and the worker's own code parks it. So every
-replay has a lease of its own, and the note of a parked run always describes the newest code.
+replay has a lease of its own, and the note of a parked run describes the newest code. Only a lost
+lock is reported by the earlier release itself, so that a rerun begins at that block.
 
 If the worker pins releases, each claim already names the release that must run it
 (`coord.core.tasks.pinning`). That release parks the task itself, unless it was only on trial."""
@@ -187,7 +188,7 @@ class ReleaseRunner:
             return self._crashed(claim.task_id, ending)
         if not (isinstance(ending, Unhandled) and ending.rejected_by):
             return ending
-        if is_final:
+        if is_final or (_has_lost_lock(ending) and not self._pins):
             return replace(ending, rejected_by=self._own.archive.manifest.name)
         reason = ending.reason.partition(". ")[0]
         if not _has_lost_lock(ending):

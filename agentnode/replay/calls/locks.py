@@ -36,11 +36,17 @@ _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest o
 _BUSY_S: Final = (
     10.0  # how long a block that awaits no durable call delays a suspension for a signal
 )
+_FINALIZER_ITERATIONS: Final = 32  # asyncio needs two for each nested generator that it closes
 _UNKNOWN: Final = "a removed block"
 _LOST: Final = (
     LOST_LOCK + " {name!r} of entry {entry}, and another holder may have changed"
     " what it read under it, so it cannot continue inside that block. Check what the block has done"
     " so far. "
+)
+_RELEASED: Final = (
+    LOST_LOCK + " {name!r} of entry {entry}, because it has already left that block, and now makes"
+    " a new call inside it. If the code has changed, roll back. If the block is in a generator,"
+    " close that with contextlib.aclosing. Otherwise check what the block has done. "
 )
 _RERUN: Final = (
     "Then take the lock again and repeat the block's steps with `coord task resolve {task}"
@@ -237,7 +243,8 @@ class Locks:
         return None
 
     def _reason(self, block: Block, request: JournalEntry) -> str:
-        return (_LOST + (_RERUN if self._run.rules.parking.parks_on_change else _FORK)).format(
+        cause = _LOST if self._is_lost(block) else _RELEASED
+        return (cause + (_RERUN if self._run.rules.parking.parks_on_change else _FORK)).format(
             name=block.name,
             entry=request.number,
             before=request.number - 1,
@@ -270,6 +277,13 @@ class Locks:
     async def before_call(self, origin: Origin, obstacle: Block | None) -> None:
         """Park the run, or release the locks that have waited for its next call. A branch that was
         started inside such a block still needs its lock."""
+        for _ in range(_FINALIZER_ITERATIONS):  # a replay can outrun an abandoned generator's end
+            if obstacle is None or obstacle.is_left_by_task or obstacle.is_passed_on:
+                break
+            if obstacle.has_ended.is_set():
+                obstacle = self.obstacle()
+            else:
+                await asyncio.sleep(0)
         if obstacle is not None and (request := obstacle.request) is not None:
             await self._run.refuse(origin, self._reason(obstacle, request), request)
         if self._run.error is None:

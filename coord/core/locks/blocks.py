@@ -18,6 +18,7 @@ from coord.core.base.table import GivenRow, Row, Table
 RUN_LOCKS_LEVEL: Final = 11
 STOPPING_LEVEL: Final = 12
 SURVIVING_LEVEL: Final = 12
+PROVISIONAL_LEVEL: Final = 12
 LOCK_SIGNAL: Final = "$lock:"
 """Followed by the number of a block, this signal says how its wait has ended. The entry of the
 block's request has the same name in its `signal` field."""
@@ -47,6 +48,7 @@ class Block:
     stage: int = int(Stage.WAITING)
     token: int = 0
     survives_restore: bool = False  # see coord.v1.EnterLockRequest
+    is_provisional: bool = False  # it was resumed although its task had lost another lock
 
 
 class Latest(NamedTuple):
@@ -180,6 +182,8 @@ class Blocks:
 
 def _encode(at: BlockId, b: Block) -> Row:
     row = (*at, name_row(b.name), b.shared, b.wait_ms, b.stage, b.token)
+    if b.is_provisional:
+        return (*row, b.survives_restore, True)
     return (*row, True) if b.survives_restore else row
 
 

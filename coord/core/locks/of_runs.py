@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.core.base.bounds import MAX_TOKEN
 from coord.core.base.context import Context
-from coord.core.locks.blocks import Block, BlockId, Stage, holder_of
+from coord.core.locks.blocks import PROVISIONAL_LEVEL, Block, BlockId, Stage, holder_of
 from coord.core.locks.state import Lock, LockTables, Waiter, grant_of, waiter_count
 from coord.core.locks.transitions import (
     enter_queue,
@@ -93,8 +93,9 @@ def set_aside(ctx: Context, tables: LockTables, at: BlockId) -> None:
 def resume_blocks(ctx: Context, tables: LockTables, serial: int) -> None:
     """Give new tokens to the blocks of a task that is claimed. One that has lost its lock gets it
     back if it has missed nothing, and is removed otherwise."""
-    blocks = tables.blocks
-    for at in blocks.of(serial):
+    blocks, own = tables.blocks, tables.blocks.of(serial)
+    unheld = [at for at in own if held_by_block(tables, at, blocks.rows[at]) is None]
+    for at in own:
         block = blocks.rows[at]
         if block.stage == _SET_ASIDE:
             blocks.rows.edit(at).stage = _WAITING
@@ -111,6 +112,9 @@ def resume_blocks(ctx: Context, tables: LockTables, serial: int) -> None:
                 review(ctx, tables, block.name)
             else:
                 blocks.remove(at)
+    if ctx.level >= PROVISIONAL_LEVEL and any(at not in blocks.rows for at in unheld):
+        for at in [one for one in unheld if one in blocks.rows]:
+            blocks.rows.edit(at).is_provisional = True
 
 
 def tokens_of(tables: LockTables, serial: int) -> dict[int, int]:

@@ -96,6 +96,8 @@ def _enter(ctx: Context, tables: RunLockTables, command: EnterLock) -> Rejected 
     block.survives_restore = command.survives_restore
     if (refused := _check_limits(ctx, tables, task, block)) is not None:
         return refused
+    for earlier in tables.blocks.of(task.serial):  # a new request shows that the task continues
+        tables.blocks.rows.edit(earlier).is_provisional = False
     at = task.serial, ctx.next_revision()
     contender, outcome = contender_of(at, block), outcomes.QUEUED
     if is_free(ctx, tables.locks, contender):

@@ -17,6 +17,7 @@ from coord.core.run_locks.deadlocks import Search
 from coord.core.run_locks.state import RunLockTables
 from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.leases import take_back
+from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.states import CANCELLED, COMPLETED
 
 _RELEASED: Final = "one of its locks was released"  # stored, so it must not change
@@ -84,6 +85,8 @@ def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
     for at in tables.blocks.of(serial):
         if tables.blocks.rows[at].stage == Stage.ENDED:
             end_block(ctx, tables.locks, at)
+        elif task is not None and tables.blocks.rows[at].is_provisional and parked_reason(task):
+            set_aside(ctx, tables.locks, at)
     if task is None or task.finished:
         blocks = tables.blocks.of(serial)
         for at in blocks:

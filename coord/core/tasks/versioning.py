@@ -116,6 +116,9 @@ def reject(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str
     """Park a claimed task. Return how long it must wait before its next claim: that is 0 unless it,
     or its queue, cannot record any more rejections."""
     _unpin_from_holder(ctx, tables, task, lease)
+    blocks = tables.locks.blocks
+    if any(blocks.rows[at].is_provisional for at in blocks.of(task.serial)):
+        blocks.review((task.serial, 0))  # which releases those locks again
     earlier = rejections_of(task) or Rejections(0, ())
     is_change = ctx.level >= CHANGED_LEVEL and has_changed(task)
     is_change |= ctx.level >= DIALECTS_LEVEL and is_foreign(task)

@@ -22,6 +22,7 @@ from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import Past, Remark, Stored, is_follow_up
 from agentnode.replay.strict.revoking import Revocations
 from coord.client.journal_types import PARKED_KEY
+from coord.common.lost_locks import LOST_LOCK
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _STALL: Final = (
@@ -160,7 +161,9 @@ class StrictParking(Parking):
         if (note := self.note_of()) is not None:
             key = f"{PARKED_KEY}{self._run.held.claim.fencing_token}"
             claim = self._run.held.claim  # with a usable release, the run does not park yet
-            if note != self.gate.past.parked and (claim.release_problem or not claim.release):
+            is_final = claim.is_behind and note["reason"].startswith(LOST_LOCK)
+            is_final = is_final or claim.release_problem or not claim.release
+            if note != self.gate.past.parked and is_final:
                 await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
             return Unhandled(bounded(note["reason"]), changed=True)
         if (record := self._stalled) is None:

@@ -448,7 +448,7 @@ def locking(prompt, *, before="plan", strict=True):
 
     @agent.task(retention_ms=days(1))
     async def reply(ctx: Context) -> str:
-        await ctx.step(str, before)
+        await ctx.step(note, before)
         async with ctx.lock("repo"):
             await ctx.step(note, "clone")
             await ctx.step(note, prompt)
@@ -490,12 +490,12 @@ async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block
     assert ledger == ["clone", "warm", "sent warm"]
 
 
-async def test_a_release_that_stops_at_a_lost_lock_blames_no_setting(site):
+async def test_a_rerun_on_an_earlier_release_repeats_only_the_block_of_its_lost_lock(site):
     await site.deploy(locking("brief"))
     task = await locked_out(site)
     await site.deploy(locking("brief", before="think"))
     await site.client.tasks.retry(task)
-    assert "cannot continue it: the run no longer holds lock 'repo'" in await site.go(task)
+    assert "journal: the run no longer holds lock 'repo'" in await site.go(task)
 
     await Shell(site.client.endpoints).run(f"coord task resolve {task} --rerun --yes")
     await site.wait()

@@ -902,3 +902,60 @@ async def test_its_signal_cannot_be_forged(fleet):
     (name,) = (await fleet.tasks.get(waiter.task_id)).waits_for
     with pytest.raises(InvalidArgumentError, match="reserved for"):
         await waiter.signal(name, {"fencing_token": 1})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_collected", [True, False])
+async def test_the_lock_of_an_abandoned_generator_is_not_taken_for_a_lost_one(fleet, is_collected):
+    async def pages(ctx):
+        async with ctx.lock("counter"):
+            yield await ctx.step(read)
+
+    async def body(ctx):
+        await anext(generator := pages(ctx))
+        if is_collected or "a" not in world.log:
+            del generator
+        await ctx.step(act, "a")
+        await ctx.wait("go")
+        await ctx.step(act, "b")
+
+    handle = await fleet.start(fleet.task(body))
+    assert await fleet.holder() is None
+    await fleet.go(handle)
+    if is_collected:
+        assert (await fleet.states(handle), world.log) == ("COMPLETED", ["read", "a", "b"])
+    else:
+        assert "aclosing" in await fleet.why(handle)
+        assert "another holder" not in await fleet.why(handle)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("lost", "other"), [("outer", "counter"), ("counter", "outer")])
+async def test_a_retry_that_parks_for_a_lost_lock_leaves_its_other_locks_free(fleet, lost, other):
+    async def body(ctx):
+        async with ctx.lock("outer"):
+            await add(ctx, ask=True)
+
+    async def intrude():
+        async with fleet.locks.lock(lost):
+            world.value += 10
+
+    handle = await fleet.start(fleet.task(body))
+    await handle.cancel()
+    await intrude()
+    await fleet.tasks.retry(handle.task_id)
+    await fleet.go(handle)
+    assert (await fleet.states(handle), await fleet.holder(other)) == ("PARKED", None)
+    await fleet.deploy(body)
+    await fleet.run()
+    assert (await fleet.states(handle), await fleet.holder(other)) == ("PARKED", None)
+
+    await fleet.tasks.resolve(handle.task_id, rerun=True)
+    await fleet.run()
+    await fleet.take_away(lost)  # this time, the run has held the other lock throughout
+    await intrude()
+    await fleet.go(handle)
+    assert (await fleet.states(handle), await fleet.holder(other)) == ("PARKED", handle.task_id)
+    await fleet.tasks.resolve(handle.task_id, rerun=True)
+    await fleet.go(handle)
+    assert (await fleet.states(handle), world.value) == ("COMPLETED", 21)
