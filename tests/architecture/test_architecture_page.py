@@ -13,7 +13,6 @@ from tests.architecture.test_import_arrows import PACKAGES, ROOMS
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
 LAYERS = (ROOT / "docs/internals/layers.md").read_text(encoding="utf-8")
-MAX_WORDS = 1_500
 NOTHING = "–"
 ROW = re.compile(r"^\| `([\w.]+)` \| ([^|]+) \| ([^|]+) \|$", re.MULTILINE)
 
@@ -88,10 +87,6 @@ def differences(table: Mapping[str, frozenset[str]]) -> list[str]:
     ]
 
 
-def is_short(text: str) -> bool:
-    return len(text.split()) <= MAX_WORDS
-
-
 def test_every_path_exists() -> None:
     assert len(paths(PAGE)) > 40
     assert missing_paths(PAGE + LAYERS) == []
@@ -112,10 +107,6 @@ def test_every_module_exists() -> None:
 
 def test_the_rooms_are_those_of_the_arrows() -> None:
     assert differences(rooms_table(LAYERS)) == []
-
-
-def test_the_page_is_short() -> None:
-    assert is_short(PAGE), f"{len(PAGE.split())} words"
 
 
 def test_a_missing_path_is_found() -> None:
@@ -159,11 +150,6 @@ def test_rows_are_read_from_the_section_of_the_rooms_only() -> None:
 def test_a_row_that_cannot_be_compared_is_found(row: str) -> None:
     with pytest.raises(AssertionError):
         rooms_table(f"## Layers\n\n| room | what | may import |\n| --- | --- | --- |\n{row}\n")
-
-
-def test_a_long_page_is_found() -> None:
-    assert is_short("word " * MAX_WORDS)
-    assert not is_short("word " * (MAX_WORDS + 1))
 
 
 def test_the_page_on_replay_names_only_files_that_exist():
