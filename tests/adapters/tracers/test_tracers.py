@@ -52,3 +52,10 @@ def test_the_blocking_client_refuses_gevent(options, tmp_path):
         f"from coord.client.sync import Client; Client(['unix:{tmp_path}/node'])",
     )
     assert ran.stderr.splitlines()[-1].startswith("RuntimeError: the client needs real threads")
+
+
+def test_model_requests_of_aiohttp_are_checked(tmp_path):
+    options = ["-q", "--tb=short", f"--basetemp={tmp_path}", *(f"-p{one}" for one in PLUGINS[1:])]
+    program = "tests/adapters/tracers/aiohttp_requests.py"
+    ran = python("-m", "pytest", *options, program, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+    assert ran.returncode == 0, ran.stdout + ran.stderr

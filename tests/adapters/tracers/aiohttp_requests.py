@@ -1,0 +1,51 @@
+"""Model requests with aiohttp. `test_tracers.py` runs this in a process that has the library."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+
+import pytest
+from aiohttp import test_utils, web
+
+from agentnode import Agent, Context
+
+received = []
+
+
+async def answer(request):
+    received.append(request.path)
+    return web.json_response({})
+
+
+async def post(path):
+    server = test_utils.RawTestServer(answer, host="127.0.0.1")
+    async with test_utils.TestClient(server) as client:
+        await client.post(path, json={"model": "m", "messages": []})
+
+
+async def ask(path):
+    with ThreadPoolExecutor(1) as pool:  # sockets need a loop with real time
+        pool.submit(copy_context().run, asyncio.run, post(path)).result()
+
+
+@pytest.mark.parametrize(
+    ("path", "in_step", "parks", "requests"),
+    [
+        ("/chat/completions", False, True, 1),
+        ("/chat/completions", True, False, 1),
+        ("/orders", False, False, 2),
+    ],
+)
+async def test_a_replay_repeats_no_model_request(cluster, path, in_step, parks, requests):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await (ctx.step(ask, path) if in_step else ask(path))
+        await ctx.sleep(60_000)
+
+    received.clear()
+    cluster.work(agent)
+    handle = await work.submit()
+    await cluster.advance(120)
+    assert ("outside a step" in (await handle.info()).parked, len(received)) == (parks, requests)
