@@ -5,10 +5,11 @@ from __future__ import annotations
 import errno
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from coord.embedded.sockets import endpoint_of, socket_of
+from coord.embedded.sockets import OUTSIDE, endpoint_of, private_directory, socket_of
 
 VARIABLE: Final = "COORD_DIR"
 DEFAULT: Final = ".coord"
@@ -20,8 +21,12 @@ DATA: Final = "data"
 OWNERS: Final = "owners"
 
 GONE: Final = "it was deleted or moved while in use; restart the program"
+KEEP_INSIDE: Final = (
+    "To move its sockets from /tmp into the store, stop the programs that use it, and delete its"
+    f" file {OUTSIDE}"
+)
 
-_HARMLESS: Final = frozenset({"lost+found", ".DS_Store", ".gitignore", ".gitkeep"})
+_HARMLESS: Final = frozenset({"lost+found", ".DS_Store", ".gitignore", ".gitkeep", OUTSIDE})
 
 
 class StoreError(OSError):
@@ -97,6 +102,10 @@ class Directory:
             )
         if found.st_mode & 0o077:
             path.chmod(found.st_mode & 0o700)
+        if (path.parent / "HEAD").is_file() and not holds_store(path):  # new, in a git directory
+            with suppress(OSError):  # the sockets then stay in the store
+                private_directory()
+                (path / OUTSIDE).touch(0o600)
         os.close(os.open(path / LOCK, os.O_WRONLY | os.O_CREAT, 0o600))
         (path / OWNERS).mkdir(0o700, exist_ok=True)
         if not (path / ".gitignore").exists():
@@ -118,9 +127,10 @@ class Directory:
         why = (error.strerror or str(error)).lower()
         # Another directory would be another store, without the locks that the caller must see.
         if error.errno in (errno.EPERM, errno.EACCES, errno.EROFS) and ".git" in self.path.parts:
-            return self.error(
-                f"{why}; in a sandbox, allow writes and Unix sockets in that directory"
-            )
+            remedy = "in a sandbox, allow writes and Unix sockets in the store's directory"
+            if os.path.exists(self.path / OUTSIDE):
+                remedy += f". {KEEP_INSIDE}"
+            return self.error(f"{why}; {remedy}")
         return self.error(f"{why}; set {VARIABLE} to a writable directory on a local disk")
 
     def close(self) -> None:

@@ -16,14 +16,15 @@ import time
 from io import FileIO
 from typing import Final
 
-from coord.embedded.directory import CONTROL, GONE, LOCK, LOG, Directory
+from coord.embedded.directory import CONTROL, GONE, KEEP_INSIDE, LOCK, LOG, Directory
 from coord.embedded.owners import closed_on_fork, try_lock
-from coord.embedded.sockets import short_path
+from coord.embedded.sockets import short_path, socket_directory
 from coord.embedded.spawning import NodeProcess, take_preloaded
 
 READY: Final = "ready"
 
 _START_TIMEOUT_S: Final = 120.0
+_MISSING_S: Final = 10.0  # a lock's holder lacks sockets only for a moment, as it starts or exits
 _RETRY_S: Final = 0.01
 _MAX_LINE_BYTES: Final = 8_192
 
@@ -34,6 +35,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
     """Block until a node is ready. Return the control connection, and the node if this call
     started it. Raises StoreError, or OSError if a file operation fails."""
     deadline_s = time.monotonic() + _START_TIMEOUT_S
+    seen_s = time.monotonic()
     while time.monotonic() < deadline_s:
         if not directory.is_in_place():
             raise directory.error(GONE)
@@ -41,7 +43,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
         with contextlib.ExitStack() as on_failure:
             link = on_failure.enter_context(closed_on_fork(socket.socket(socket.AF_UNIX)))
             link.settimeout(_START_TIMEOUT_S)
-            node, answer = None, ""
+            node, answer = None, None
             # These errors mean that another process's node is just starting or stopping.
             with contextlib.suppress(
                 ConnectionError, FileNotFoundError, BlockingIOError, TimeoutError
@@ -59,6 +61,12 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
                 answer = f"its node exited with code {node.returncode}; see {directory.path / LOG}"
         if answer:
             raise directory.error(answer)
+        sockets = socket_directory(directory.path)
+        if answer is not None or sockets == directory.path or (sockets / CONTROL).exists():
+            seen_s = time.monotonic()
+        elif time.monotonic() - seen_s > _MISSING_S:
+            why = f"its node is running, but {sockets} has no socket, as in another container"
+            raise directory.error(f"{why}. {KEEP_INSIDE}")
         time.sleep(_RETRY_S)
     raise directory.error(
         f"its node did not respond within {_START_TIMEOUT_S:g} s; see {directory.path / LOG}, and "
@@ -67,6 +75,7 @@ def connect(directory: Directory) -> tuple[socket.socket, Node | None]:
 
 
 def _dial(directory: Directory, link: socket.socket, preloaded: NodeProcess | None) -> Node | None:
+    sockets = socket_directory(directory.path)
     address = str(short_path(directory.path / CONTROL))
     with closed_on_fork(FileIO(directory.path / LOCK, "a")) as lock:
         if not try_lock(lock):
@@ -74,11 +83,13 @@ def _dial(directory: Directory, link: socket.socket, preloaded: NodeProcess | No
                 preloaded.discard()
             link.connect(address)
             return None
-        for stale in directory.path.glob("*.sock"):
+        if sockets != directory.path:
+            sockets.mkdir(0o700, exist_ok=True)
+        for stale in sockets.glob("*.sock"):
             stale.unlink()
         with closed_on_fork(socket.socket(socket.AF_UNIX)) as listener:
             listener.bind(address)
-            (directory.path / CONTROL).chmod(0o600)
+            (sockets / CONTROL).chmod(0o600)
             listener.listen(socket.SOMAXCONN)
             link.connect(address)
             return _spawn(directory, preloaded, lock.fileno(), listener.fileno())

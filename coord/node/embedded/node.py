@@ -17,7 +17,7 @@ from coord.core.sessions.commands import CloseSession
 from coord.core.sessions.state import Session
 from coord.embedded.directory import DATA, api_socket
 from coord.embedded.owners import live_owners, owner_in
-from coord.embedded.sockets import SCHEME
+from coord.embedded.sockets import SCHEME, socket_directory
 from coord.node.codec.sessions import SessionKind
 from coord.node.connections import max_client_connections
 from coord.node.diagnosis import MachineInspector
@@ -67,7 +67,7 @@ class EmbeddedNode:
         settings = ServerSettings(
             cluster_id=_CLUSTER_ID,
             node_id=_NODE_ID,
-            listen=f"{SCHEME}./{api_socket(Path().stat().st_ino)}",
+            listen=f"{SCHEME}{socket_directory(Path())}/{api_socket(Path().stat().st_ino)}",
             max_connections=max_client_connections(),
             inspect=MachineInspector(Path(DATA), 600, OsFileSystem(), None),
             free_disk_bytes=DiskSpace(Path(DATA)).free_bytes,

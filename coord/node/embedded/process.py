@@ -14,6 +14,7 @@ import structlog
 
 from coord.embedded.directory import GONE, LOCK, LOG
 from coord.embedded.launch import READY
+from coord.embedded.sockets import socket_directory
 from coord.node.codec.errors import UnknownCommandError
 from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
@@ -45,6 +46,7 @@ class _Process:
     def __init__(self, directory: Path, lock_fd: int) -> None:
         self._directory = directory
         self._lock = os.fstat(lock_fd)
+        self._sockets = socket_directory(Path())
         self._node = EmbeddedNode(self._fail)
         self._users: set[asyncio.StreamWriter] = set()
         self._waiting: set[asyncio.StreamWriter] = set()  # users that have no answer yet
@@ -135,8 +137,10 @@ class _Process:
     def _exit(self, code: int) -> NoReturn:
         with contextlib.suppress(OSError):
             if self._is_in_place() or not self._directory.exists():
-                for path in Path().glob("*.sock"):  # many tools fail to copy sockets
+                for path in self._sockets.glob("*.sock"):  # many tools fail to copy sockets
                     path.unlink()
+                if self._sockets != Path():
+                    self._sockets.rmdir()
         os._exit(code)
 
 

@@ -457,7 +457,7 @@ def _jwt_checker(rules: JwtRules) -> JwtChecker:
 
 async def _require_address(address: str) -> None:
     """Raise OSError that says why, if this cannot be listened on: gRPC only says so in its log."""
-    if address.startswith("unix:./"):  # an embedded store
+    if address.startswith(("unix:./", "unix:/")):  # an embedded store
         return
     host, _, port = address.rpartition(":")
     try:
