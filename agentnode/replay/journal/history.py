@@ -62,6 +62,7 @@ class Aside(StrEnum):
     UNREAD = "unread"  # the value of a step, which did not match its annotation
     GENERATED = "generated"  # the values of `Call.generated`
     CHANGES = "changes"  # see `agentnode.replay.journal.mutations`
+    CHATS = "gemini chats"  # which of its chats a strict call has added messages to
 
     def key(self, slot: Slot, token: int = 0) -> str:
         """Return the key of its entry. The changes of a step belong to one fencing `token`."""

@@ -15,7 +15,7 @@ needs_extra("model-tests", "langgraph", "openai-agents", "pydantic-ai")
 
 from google.genai.types import Content
 
-from agentnode import Context, TaskContext, TaskFailedError
+from agentnode import Agent, Context, TaskContext, TaskFailedError
 from tests.support.model_ways import GEMINI
 from tests.support.pages import Page
 from tests.support.provider_formats import TEXT
@@ -99,6 +99,27 @@ async def test_a_chat_that_is_not_used_again_only_gets_a_warning(cluster):
         assert await (await start(cluster, work)).result() == TEXT
     assert LOST in str(logs)
     assert sent() == [1, 1]
+
+
+async def test_a_run_with_a_changed_chat_waits_for_a_current_worker(cluster, monkeypatch):
+    (client, sent), agent = gemini(), Agent(strict=True)
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        await ctx.step(Tutor(client).ask, 0)
+        await ctx.sleep(20_000)
+
+    with monkeypatch.context() as old:
+        for module in "claims", "work_link":
+            old.setattr(f"coord.client.tasks.{module}.JOURNAL_FORMAT", 4)
+        workers, handle = cluster.work(agent), await work.submit()
+        await cluster.advance(25)
+        assert (await handle.status()).name != "COMPLETED"
+        assert "too old" in str(await cluster.client.tasks.explain(handle.task_id))
+        await workers.stop()
+    cluster.work(agent)
+    await handle.result()
+    assert sent() == [1]
 
 
 async def test_a_chat_that_outlives_the_run_stays_usable(cluster):

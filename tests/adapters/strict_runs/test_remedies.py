@@ -25,6 +25,7 @@ from coord.integrations.openai_agents import CoordSession, run_agent
 from coord.integrations.pydantic_ai import CoordDurability, CoordWorkspace
 from tests.support import tool_agents
 from tests.support.pages import Page
+from tests.support.strict import app as app  # noqa: PLC0414
 from tests.support.tool_agents import openai, openai_agent, pydantic, result_of
 
 pytestmark = pytest.mark.slow
@@ -170,6 +171,42 @@ async def old_checkpoint(fixed):
     return await run_graph(ctx, saved, None, config=config)
 
 
+async def closed_workspace(fixed):
+    both = [CoordWorkspace(), CoordDurability()]
+    agent = ai.Agent(tool_agents.PYDANTIC_MODEL, name="coder", capabilities=both)
+    async with current_context().workspace("first"):
+        history = (await agent.run("Hi")).all_messages()
+    async with current_context().workspace("second"):
+        options = {"workspace": "new"} if fixed else {}
+        return (await agent.run("Hi", message_history=history, **options)).output and "tea"
+
+
+async def deleted_thread(fixed):
+    async def ask(state):
+        return interrupt("Tea?") and await tea(state)
+
+    async def answer() -> None:
+        await asyncio.sleep(1)
+        if not fixed:
+            await CoordSaver().adelete_thread("t")
+        await signal("resume")
+
+    ctx = current_context()
+    return await asyncio.gather(run_graph(ctx, graph_of(ask), {}, thread_id="t"), ctx.step(answer))
+
+
+async def unlisted_class(fixed):
+    @dataclass
+    class Local:
+        item: str
+
+    async def node(_):
+        return {"order": (Item if fixed else Local)("tea")}
+
+    saver = CoordSaver(types=[Item] if fixed else [])
+    return await run_graph(current_context(), graph_of(node, checkpointer=saver), {})
+
+
 @pytest.mark.parametrize(
     ("program", "remedy"),
     [
@@ -187,6 +224,9 @@ async def old_checkpoint(fixed):
         (bare_subgraph, "without that argument"),
         (own_durability, "use ctx.once"),
         (old_checkpoint, "await graph.aupdate_state in a step"),
+        (closed_workspace, "pass workspace='new'"),
+        (deleted_thread, "submit the task again"),
+        (unlisted_class, "define it at the top level of a module and list it"),
     ],
 )
 async def test_the_remedy_works(cluster, disk, program, remedy):
@@ -195,6 +235,18 @@ async def test_the_remedy_works(cluster, disk, program, remedy):
         await result_of(cluster, lambda: program(fixed), retry=Retry(1))
     fixed = True
     assert "tea" in await result_of(cluster, lambda: program(fixed), retry=Retry(1))
+
+
+@pytest.mark.parametrize("run", [pydantic, openai, graph])
+async def test_a_plain_handler_continues_as_an_async_one(app, run):
+    async def awaiting(ctx):
+        return repr(await run("tea", None, echo))
+
+    await app.deploy(lambda ctx: asyncio.run(awaiting(ctx)))
+    assert "async" in await app.error()
+    await app.deploy(awaiting)
+    await app.retry()
+    assert "tea" in await app.result()
 
 
 @pytest.mark.parametrize(

@@ -136,6 +136,28 @@ async def test_a_graph_emits_the_events_of_its_modes(cluster):
         await result_of(cluster, program)
 
 
+@pytest.mark.parametrize("sample", [4, pytest.param(None, marks=pytest.mark.long)])
+async def test_a_crash_repeats_no_event_of_a_graph(sample):
+    async def count(state):
+        get_stream_writer()(await current_context().step(str, state["count"]))
+        return {"count": state["count"] + 1}
+
+    def program():
+        return run_graph(current_context(), graph, {"count": 0}, stream_mode=["custom", "updates"])
+
+    async def scenario(cluster):
+        handle = await start(cluster, program, durable_output=True)
+        assert await handle.result() == "{'count': 2}"
+        shown = [one.value["data"] async for one in handle.stream() if isinstance(one, OutputChunk)]
+        events = ["0", {"a": {"count": 1}}, "1", {"b": {"count": 2}}]
+        is_resumed = (await handle.info()).lost_leases > 0  # earlier events may then be missing
+        assert shown == events[len(events) - len(shown) if is_resumed else 0 :]
+
+    nodes = StateGraph(dict).add_sequence([("a", count), ("b", count)])
+    graph = nodes.add_edge(START, "a").compile()
+    await crash_everywhere(scenario, sample=sample)
+
+
 async def test_the_langgraph_guide(cluster):
     guide = Page("guides/frameworks/langgraph.md").module()
     cluster.work(guide.agent)

@@ -35,8 +35,12 @@ _CHAT: Final = (
     " step with history=, and return its history and the state of its tools: see"
     " docs/guides/frameworks/model-clients.md"
 )
-_CHATS_LEVEL: Final = 12  # older workers park a run that has such a record
+_CHATS_LEVEL: Final = 12  # from which the cluster keeps such a run from older workers
 _CHECKPOINT: Final = "a checkpoint"
+RUN_AGAIN: Final = (
+    ". The corrected code may not match the calls that this run has recorded, so use"
+    " `coord task retry --from STEP` with the first of those steps, which runs them again"
+)
 
 
 class StrictChecks(Checks):
@@ -96,7 +100,7 @@ class StrictChecks(Checks):
             self._run.warn_once(_CHAT, reason := _CHAT.format(call))
             if self._run.held.claim.feature_level < _CHATS_LEVEL:
                 return ()
-            return [Aside.CHANGES.item(slot, json.dumps([what, None, reason]).encode())]
+            return [Aside.CHATS.item(slot, json.dumps([what, None, reason]).encode())]
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
             " the new value and apply it in the handler. If a library makes the change, call it"
@@ -119,18 +123,16 @@ class StrictChecks(Checks):
             f"{visit.call} depends on {what}, which other branches change while its own waits for"
             " a semaphore, a lock, a thread or asyncio.sleep. A retry could start it at another"
             " moment, with other data. Give each step only the values that it needs, and collect"
-            " the results in an object that no step gets, or from gather",
+            f" the results in an object that no step gets, or from gather{RUN_AGAIN}",
             visit.origin.site,
         )
 
     def recorded_changes(
         self, call: Call, slot: Slot, entry: JournalEntry
     ) -> Callable[[], str] | None:
-        found = (
-            self._run.history.asides.get(Aside.CHANGES.key(slot))
-            if self._run.history.asides
-            else None
-        )
+        if not (asides := self._run.history.asides):
+            return None
+        found = asides.get(Aside.CHANGES.key(slot)) or asides.get(Aside.CHATS.key(slot))
         if found is None:
             return None
         text, source, reason = json.loads(found.outcome)

@@ -10,7 +10,7 @@ from agentnode.interpreter.threads import held_locks
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.strict.application import Application, is_library
-from agentnode.replay.strict.rules.checks import StrictChecks
+from agentnode.replay.strict.rules.checks import RUN_AGAIN, StrictChecks
 from agentnode.replay.strict.rules.parking import StrictParking
 
 _TIMEOUT: Final = (
@@ -50,7 +50,7 @@ class ThreadChecks:
             if judge is not None and (record := judge.next or judge.awaited()) is not None:
                 self._parking.stalls(record)  # this replay is slower than the run was
                 raise self._run.suspension()
-        self._checks.reject(_TIMEOUT, self._timed_out_at)
+        self._checks.reject(_TIMEOUT + RUN_AGAIN, self._timed_out_at)
 
     def check_call(self, site: str) -> None:
         """Check a call outside any step, once other threads make calls too."""
@@ -61,7 +61,7 @@ class ThreadChecks:
         thread = threading.get_ident()
         for name, lock in held_locks(self._is_own):
             if self._holders.setdefault(lock, thread) != thread:
-                self._checks.reject(_LOCK.format(name=name), site)
+                self._checks.reject(_LOCK.format(name=name) + RUN_AGAIN, site)
 
     def _is_own(self, module: str) -> bool:
         return not is_library(module, self._application.package)

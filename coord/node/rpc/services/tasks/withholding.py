@@ -9,7 +9,7 @@ journals of Python workers have no dialect, nor have those from before feature l
     format 2   keys may carry hints: steps without a key, recorded failures, concurrent waits
     format 3   outcomes, payloads and inputs may be pointers to large values
     format 4   runs under the strict replay rules, from feature level 11
-    format 5   workspaces with recorded paths, and the state of agents' tools, from feature level 12
+    format 5   paths of workspaces, the state of tools, changed Gemini chats, from feature level 12
 
 The leader releases a task that the log has assigned to the wrong worker, before that worker hears
 of it. This is no rule of the state machine, so it also holds before the feature level is raised,
@@ -46,6 +46,7 @@ _PATHS: Final = 5
 _PATHS_LEVEL: Final = 12
 _PATH_KEY: Final = "about the workspace: directory "  # see `agentnode.replay.journal.lease_paths`
 _STATE_KEY: Final = "about the tool state: "  # see `coord.integrations.recorded_state`
+_CHATS_KEY: Final = ": gemini chats 0\x1f"  # see `agentnode.replay.journal.history`
 _HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.journal.slots`
 _SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
 _FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0", _STRICT: "0.6.0", _PATHS: "0.7.0"}
@@ -181,7 +182,7 @@ def _inferred_format(state: State, claim: pb.ClaimRequest) -> int:
 def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
     keys = _keys_of(state, task)
-    if state.level >= _PATHS_LEVEL and (_PATH_KEY in keys or _STATE_KEY in keys):
+    if state.level >= _PATHS_LEVEL and any(k in keys for k in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)):
         return _PATHS
     if state.level >= _STRICT_LEVEL:
         marks = (one.marks for one in journal_of(state).entries.of(task.serial))

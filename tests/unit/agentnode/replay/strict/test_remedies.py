@@ -4,6 +4,7 @@ Each program has a mistake until `fixed` is true, and returns "ok"."""
 
 import asyncio
 import contextlib
+import copy
 import functools
 import uuid
 from types import SimpleNamespace
@@ -156,6 +157,57 @@ async def session_lock(ctx, fixed):
         return await ctx.step(accept)
 
 
+@following("acquire and release it inside one step")
+async def kept_grant(ctx, fixed):
+    async def enter():
+        return (
+            await locking(ctx, False) if fixed else accept(await ctx.client.locks.acquire("door"))
+        )
+
+    return await ctx.step(enter)
+
+
+@following("a step of your own that gives it a copy.deepcopy")
+async def changing_library(ctx, fixed):
+    def convert(items):
+        return items.pop()
+
+    def own(items):
+        return convert(copy.deepcopy(items))
+
+    return await ctx.step(own if fixed else convert, ["ok"])
+
+
+@following("pass less of them")
+async def deep_nesting(ctx, fixed):
+    nested = functools.reduce(lambda inner, _: [inner], range(5 if fixed else 5_000), [])
+    return await ctx.step(accept, nested)
+
+
+@following("race the call against ctx.sleep")
+async def unrecorded_timeout(ctx, fixed):
+    call = asyncio.ensure_future(ctx.step(slowly, "ok", 5))
+    if fixed:
+        timer = asyncio.ensure_future(ctx.sleep(1_000))
+        await asyncio.wait([call, timer], return_when=asyncio.FIRST_COMPLETED)
+    else:
+        await asyncio.wait([call], timeout=1)
+    return await call
+
+
+@following("Give each step only the values that it needs")
+async def shared_results(ctx, fixed):
+    async def fetch(page, *_):
+        return await asyncio.sleep(3 + page, page)
+
+    async def one(page):
+        async with permits:
+            pages.append(await (ctx.step(fetch, page) if fixed else ctx.step(fetch, page, pages)))
+
+    pages, permits = [], asyncio.Semaphore(1)
+    return accept(await asyncio.gather(*map(one, range(3))))
+
+
 @pytest.mark.parametrize(("program", "advice"), REMEDIES)
 async def test_the_remedy_works(app, program, advice):
     async def work(ctx, fixed):
@@ -171,4 +223,18 @@ async def test_the_remedy_works(app, program, advice):
     if "resolve --keep" in error:
         await app.resolve(keep=True)
     assert len(world.ledger) == len(set(world.ledger))
+    assert await app.result() == "ok"
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+async def test_a_lambda_continues_with_a_key_or_a_name(app, has_key):
+    async def work(ctx, function, key):
+        return await ctx.step(function, key=key)
+
+    def named():
+        return "ok"
+
+    await app.deploy(work, lambda: "ok", None)
+    assert 'key="fetch"), or pass a named function' in await app.parked()
+    await app.deploy(work, *(lambda: "ok", "fetch") if has_key else (named, None))
     assert await app.result() == "ok"

@@ -1,5 +1,6 @@
 """Timeouts, locks and failures in the thread pool of a plain handler."""
 
+import asyncio
 import concurrent.futures
 import contextlib
 import queue
@@ -138,6 +139,56 @@ async def test_a_lock_belongs_inside_the_step(app, kind, is_inside):
         assert await app.result() == ["a", "b"]
     else:
         assert "while they hold 'lock'" in await app.error()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("remedy", ["inside the step's function", "the size of the pool"])
+async def test_a_run_that_failed_for_its_lock_continues_with_the_remedy(app, remedy):
+    def save_all(ctx, how):
+        lock, together = threading.Lock(), threading.Barrier(1 if "pool" in how else 2)
+
+        def save(item):
+            with lock:
+                return act(item)
+
+        def job(item):
+            together.wait()
+            if how:
+                return ctx.step(act if "pool" in how else save, item)
+            with lock:
+                return ctx.step(act, item)
+
+        with ThreadPoolExecutor(together.parties) as pool:
+            return list(pool.map(job, "ab"))
+
+    await app.deploy(save_all, "")
+    await follow(app, remedy, save_all, remedy)
+    assert (await app.result(), len(world.ledger)) == (["a", "b"], 3)
+
+
+@pytest.mark.slow
+async def test_a_run_that_failed_for_its_timeout_continues_with_the_remedy(app):
+    def waiting(ctx):
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(ctx.step, act, "a").result()
+            WAITS["queue"](None)
+
+    async def corrected(ctx):
+        async with asyncio.timeout(10**6):
+            return await ctx.step(act, "a")
+
+    await app.deploy(waiting)
+    await follow(app, "use asyncio.timeout", corrected)
+    assert await app.result() == "a"
+
+
+async def follow(app, remedy, *corrected):
+    await ended(app)
+    assert remedy in (error := await app.error())
+    assert "retry --from STEP" in error
+    await app.deploy(*corrected)
+    await app.retry(from_entry=1)
+    await ended(app)
 
 
 @pytest.mark.parametrize("read", ["last", "result", "exception", "after joining"])
