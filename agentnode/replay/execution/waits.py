@@ -527,12 +527,12 @@ class Waits:
 
     @property
     def has_timer(self) -> bool:
-        """True if a wait of the handler has a deadline, and the attempt may last until then."""
-        claim = self._held.claim
-        limits_ms = filter(None, (claim.attempt_timeout_ms, claim.progress_timeout_ms))
-        end_ms = claim.cluster_time_ms + min(limits_ms, default=math.inf)
+        """True if a wait of the handler has a deadline, and the attempt has no timeout that
+        waiting for it on the worker would use up."""
+        if self._held.claim.attempt_timeout_ms or self._held.claim.progress_timeout_ms:
+            return False
         own = (one for one in self._pending if not one.slot.key.startswith(BACKOFF_KEY))
-        return any(one.deadline_ms is not None and one.deadline_ms < end_ms for one in own)
+        return any(one.deadline_ms is not None for one in own)
 
     @property
     def count(self) -> int:

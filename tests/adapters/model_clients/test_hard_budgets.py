@@ -472,3 +472,21 @@ async def test_a_timer_fires_while_a_request_waits(cluster, delay_s):
     assert provider.bills["ann"] == PRICE
     await cluster.client.limits.set("tokens", budget=LimitBudget(3 * PRICE, hard=True))
     await run.result()
+
+
+async def test_a_timer_does_not_make_the_wait_use_up_an_attempt(cluster):
+    agent = Agent(strict=True)
+
+    @agent.task(attempt_timeout_ms=20_000, max_attempts=1)
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask, "ann")
+        await asyncio.gather(ctx.step(ask, "ann"), ctx.sleep(19_000))
+
+    await cluster.client.limits.set("tokens", budget=LimitBudget(PRICE, hard=True))
+    cluster.work(agent)
+    run = await work.submit()
+    await cluster.advance(10)
+    assert await states(cluster, [run]) == {TaskState.READY: 1}
+    await cluster.advance(30)
+    await cluster.client.limits.set("tokens", budget=LimitBudget(3 * PRICE, hard=True))
+    await run.result()
