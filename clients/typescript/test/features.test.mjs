@@ -8,17 +8,28 @@ import { aborted, client, crash, parked, result, script, scripted, start, until 
 
 describe("waits", { concurrency: true }, () => {
   it("suspends for a sleep, without running catch or finally", async () => {
-    const ends = [];
-    const [executions, ms] = await result(async (ctx, n) => {
-      const began = await ctx.now("began");
+    const [ends, signals] = [[], []];
+    const run = await start(async (ctx, n) => {
+      signals.push(ctx.abortSignal);
       try {
-        await ctx.sleep("nap", 1_500);
+        // On a slow machine, a short sleep can expire before the task suspends.
+        await Promise.race([ctx.sleep("nap", 3_600_000), ctx.waitFor("go")]);
       } finally {
         ends.push(n);
       }
-      return [n, Date.now() - began];
+      return n;
     });
-    assert.deepEqual([executions, ends], [2, [2]]);
+    await aborted(await until(() => signals[0]));
+    await run.signal("go");
+    assert.deepEqual([await run.result(), ends], [2, [2]]);
+  });
+
+  it("continues when a sleep has expired", async () => {
+    const ms = await result(async (ctx) => {
+      const began = await ctx.now("began");
+      await ctx.sleep("nap", 1_500);
+      return Date.now() - began;
+    });
     assert.ok(ms >= 1_400, `${ms}`);
   });
 
@@ -215,15 +226,18 @@ describe("locks and keys", { concurrency: true }, () => {
   });
 
   it("releases the lock of a handler that suspends", async () => {
-    const name = randomUUID();
-    const value = await result(async (ctx, n) => {
+    const [name, signals] = [randomUUID(), []];
+    const run = await start(async (ctx, n) => {
+      signals.push(ctx.abortSignal);
       const lock = await client.lock(name);
-      await ctx.sleep("nap", 1_500);
+      await ctx.waitFor("go");
       await client.put(name, "done", { fence: ctx });
       await lock.release();
       return n;
     });
-    assert.equal(value, 2);
+    await aborted(await until(() => signals[0]));
+    await run.signal("go");
+    assert.equal(await run.result({ timeoutMs: 30_000 }), 2);
   });
 
   it("compares revisions", async () => {

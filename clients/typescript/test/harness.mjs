@@ -38,11 +38,11 @@ export function start(handler, options) {
 }
 
 export async function result(handler, options) {
-  return (await start(handler, options)).result({ timeoutMs: 30_000 });
+  return (await start(handler, options)).result({ timeoutMs: 90_000 });
 }
 
 export async function until(condition) {
-  for (const end = Date.now() + 30_000; ; await sleep(10)) {
+  for (const end = Date.now() + 90_000; ; await sleep(10)) {
     const value = await condition();
     if (value) return value;
     assert.ok(Date.now() < end, `timed out: ${condition}\n${logs.join("\n")}`);

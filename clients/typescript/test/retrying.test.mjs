@@ -6,6 +6,8 @@ import { nextBackoff } from "../dist/retrying.js";
 import { aborted, crash, parked, result, start, until } from "./harness.mjs";
 
 const FAST = { backoffInitialMs: 1 };
+// The task must suspend before this backoff expires, which takes several requests.
+const SUSPENDING = { backoffInitialMs: 6_000, backoffMaxMs: 6_000 };
 const ONE_ATTEMPT = { maxAttempts: 1 };
 
 /** Returns a function that fails a number of times, and then returns the number of its call. */
@@ -90,13 +92,13 @@ describe("retrying", { concurrency: true }, () => {
     const [work, signals, times] = [flaky(9), new Set(), []];
     const value = await result(async (ctx) => {
       const timed = () => (signals.add(ctx.abortSignal), times.push(performance.now()), work());
-      const retried = ctx.retrying({ backoffInitialMs: 2_000, backoffMaxMs: 2_000 }, () => ctx.step("work", timed));
+      const retried = ctx.retrying(SUSPENDING, () => ctx.step("work", timed));
       return [await retried.catch((error) => error.message), ctx.attempt];
     });
     assert.deepEqual(value, ["failure 3", 1]);
     assert.equal(signals.size, 3);
     // The worker only estimates cluster time.
-    assert.ok(times[1] - times[0] > 1_000 && times[2] - times[1] > 1_000, String(times));
+    assert.ok(times[1] - times[0] > 3_000 && times[2] - times[1] > 3_000, String(times));
   });
 
   it("doubles the delay up to its maximum, and adds at most a fifth", () => {
@@ -196,7 +198,7 @@ describe("retrying", { concurrency: true }, () => {
     const work = flaky(1);
     const value = await result((ctx, n) => {
       const step = () => ctx.step("work", work);
-      return n === 1 ? ctx.retrying({ backoffInitialMs: 2_000 }, step) : step();
+      return n === 1 ? ctx.retrying(SUSPENDING, step) : step();
     }, ONE_ATTEMPT);
     assert.equal(value, 2);
   });
@@ -210,7 +212,7 @@ describe("retrying", { concurrency: true }, () => {
       const run = await start((ctx, n) => {
         const charge = () => ctx.idempotencyKey && work();
         const step = () => (n === 1 ? ctx.step("charge", charge, 1) : ctx.step(name, charge, amount));
-        return ctx.retrying({ backoffInitialMs: 2_000 }, step);
+        return ctx.retrying(SUSPENDING, step);
       });
       assert.match(await parked(run), reason);
       assert.equal(work.count, 1);
