@@ -48,6 +48,14 @@ if "tests/e2e" in sys.argv:
     counter.write_text(str(pid - 1))
     until(lambda: int(counter.read_text()) > pid)
 """
+# `clusters` runs until `units` has ended.
+LOGGING = """#!/bin/sh
+for last; do :; done
+case $last in --counts=*) name=$(basename "${last#*=}" .counts) ;; *) exit 0 ;; esac
+echo "passed 1" > "${last#*=}"
+[ "$name" != clusters ] || timeout 60 sh -c 'until grep -qs units ended; do sleep 0.1; done'
+echo "$name" >> ended
+"""
 OWN_PROCESS_IDS = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"]
 
 
@@ -108,6 +116,14 @@ def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str
     done = run(clone, failing=path)
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].endswith(f"in: {group}")
+
+
+@pytest.mark.slow
+def test_groups_take_turns_alongside_the_slow_tests_of_clusters(clone):
+    (clone / ".venv" / "bin" / "python").write_text(LOGGING)
+    assert run(clone, "--all").returncode == 0
+    ended = (clone / "ended").read_text().split()
+    assert ended == ["computing", "adapters", "sdk", "testing", "units", "clusters", "services"]
 
 
 def test_the_last_line_adds_up_all_groups(clone):
