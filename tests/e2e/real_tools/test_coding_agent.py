@@ -64,6 +64,21 @@ def test_an_undisturbed_run_pushes_its_work(run, project):
     assert 0 not in outcome.users
 
 
+@pytest.mark.parametrize(
+    ("project", "step"),
+    [
+        pytest.param(projects.PLUGGY, "generate", id="python-while-git-repacks"),
+        pytest.param(projects.MINIMIST, "serve", id="node-while-a-server-logs"),
+        pytest.param(projects.PLUGGY_WITH_SETUP, "add-dependency", id="setup-with-a-new-package"),
+    ],
+)
+def test_a_kill_and_a_wiped_disk_change_nothing(run, project, step):
+    resumed = run(project, kill_after=(step,))
+    assert_same(resumed, run(project))
+    assert len(resumed.directories) == 1
+
+
+@pytest.mark.long
 @every_project
 def test_a_kill_and_a_wiped_disk_after_every_step_change_nothing(run, project):
     resumed = run(project, kill_after=tuple(projects.script(project)))
