@@ -88,7 +88,7 @@ class _Survey:
             and "PARKED" in reasons
         ):
             self.parked = FailedPreconditionError(
-                f"this code cannot continue the run. {why.summary}\nTo start over instead, use "
+                f"{why.summary}\nAs it is, this code cannot continue the run. To start over, use "
                 f"a new id, or run `coord task cancel {ref.id}` if the call has none.",
                 "PARKED",
                 {"task_id": ref.id},

@@ -4,11 +4,13 @@ This is stricter than a worker, which accepts any change after the run's last co
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from typing import Final, NamedTuple
 
 from agentnode.base.outcome import Done, Failed, Restarted, Unhandled
 from agentnode.base.ports import JournalEntry, JournalState
+from agentnode.handler import commands
 from agentnode.handler.registry import Handler, Registry
 from agentnode.offline.attempt import Attempt, attempt, damaged
 from agentnode.offline.diffs import diff_of, value_in
@@ -82,6 +84,12 @@ def name_in(entry: JournalEntry) -> str:
     return f"{kind} {function_of(found[0]) if found and is_hashed else entry.key!r}"
 
 
+def _shown(made: Made) -> str:
+    call, function = made.call, getattr(made.call.function, "func", None)
+    is_exec = getattr(function, "__module__", "") == commands.__name__
+    return f"{call} ({shlex.join(call.kwargs['command']):.200})" if is_exec else str(call)
+
+
 class _Comparison:
     def __init__(self, handler: Handler, recording: Recording, made: Attempt) -> None:
         self._handler, self._recording, self._outcome = handler, recording, made.outcome
@@ -97,7 +105,7 @@ class _Comparison:
     def result(self) -> Replayed:
         found = self._changed_input() or self._parking() or self._new_call() or self._other_end()
         calls = sorted(
-            [(str(one.call), entry) for one, entry in self._replayed], key=lambda one: one[1].number
+            [(_shown(one), entry) for one, entry in self._replayed], key=lambda one: one[1].number
         )
         if found is None:
             return Replayed(calls, None, self._ending(), self._passed_over)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 from functools import partial
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
@@ -13,6 +13,9 @@ from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
 from agentnode.handler.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
 from coord.client import (
+    Client,
+    CoordError,
+    DeadlineError,
     OutputChunk,
     OutputEvent,
     Task,
@@ -20,7 +23,7 @@ from coord.client import (
     TaskState,
     TreeEvent,
 )
-from coord.client.tasks.convert import result_of
+from coord.client.tasks.convert import result_of, with_parking
 from coord.client.transport.retry import end_of_wait
 from coord.common.terminal.progress import progress_bar
 
@@ -59,8 +62,11 @@ class Handle(Generic[R]):
         if end is None:
             client = await self._connections.client()
             ends = client.tasks._latest.ends([self.task_id], to_ms(timeout_ms))
-            with slot_lent():
-                (end,) = [task async for _, task in ends]
+            try:
+                with slot_lent():
+                    (end,) = [task async for _, task in ends]
+            except DeadlineError as error:
+                raise await _with_obstacle(client, self.task_id, error) from error.__cause__
             self._end = end
         if end.state is not TaskState.COMPLETED:
             self._end = None  # somebody may retry the task, so the next call asks again
@@ -258,3 +264,12 @@ def _bar(text: str, total: int) -> Iterator[Callable[[int], None]]:
         return
     with progress_bar(f"{text}: {total} left", total) as show:
         yield lambda left: show(total - left, f"{text}: {left} left")
+
+
+async def _with_obstacle(client: Client, task_id: str, error: DeadlineError) -> DeadlineError:
+    """Return the timeout of a wait, with the reason if the task is parked."""
+    with suppress(CoordError):
+        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True, timeout_ms=250)
+        if task.parked:
+            return DeadlineError(with_parking(error.message, task), error.reason, retryable=True)
+    return error

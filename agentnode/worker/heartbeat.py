@@ -27,11 +27,19 @@ import math
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
-from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report, loss_level
+from agentnode.base.held import (
+    LOST_REASONS,
+    STOPPING_LEVEL,
+    CancelReason,
+    HeldTask,
+    Report,
+    loss_level,
+)
 from agentnode.base.logs import get_logger
 from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from coord.common.lost_locks import STILL_RUNNING
 
 # The size of the checkpoints in one call, well below the largest message that a node accepts.
 _MAX_CALL_BYTES = 2 * 1024 * 1024
@@ -278,12 +286,15 @@ def _timeout_ms(held: Sequence[HeldTask]) -> int:
 
 
 def _item(held: HeldTask, report: Report) -> HeartbeatItem:
+    is_stopping = held.lost and held.claim.feature_level >= STOPPING_LEVEL
+    works = held.activity.unfinished() if is_stopping else ()
+    running = min((f"{STILL_RUNNING}{one.name!s:.100}" for one in works if one.locks), default="")
     return HeartbeatItem(
         task_id=held.claim.task_id,
         fencing_token=held.claim.fencing_token,
         checkpoint=report.checkpoint,
         progress_permille=report.progress_permille,
-        stop_error=held.activity.stop_error,
+        stop_error=held.activity.stop_error or running,
     )
 
 

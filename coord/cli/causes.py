@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from coord.cli.output import Lines
-from coord.client import Client, Task, TaskState
+from coord.client import Client, Task
 from coord.client.diagnosis.failures import Failure, diagnose_failure, has_failed
 from coord.client.diagnosis.runs import AnyRun, described, id_of
 from coord.client.diagnosis.waits import find_held_descendant
@@ -20,7 +20,7 @@ class Cause(NamedTuple):
     json: dict[str, Any]
 
 
-async def find_cause(client: Client, run: AnyRun | None, reasons: Sequence[str] = ()) -> Cause:
+async def find_cause(client: Client, run: AnyRun | None) -> Cause:
     """Return the first failure of a run, or the descendant that holds it up."""
     if run is not None and has_failed(run):
         failure = await diagnose_failure(client, run)
@@ -34,12 +34,9 @@ async def find_cause(client: Client, run: AnyRun | None, reasons: Sequence[str] 
             )
         if failure.warning:
             advice = f"{failure.warning}:\n{advice}"
-        found = failure.as_json()
-        if "CLEANED_UP" in reasons:
-            advice, found["commands"] = "submit a new task", []
         if failure.commands or isinstance(run, Task):
             facts["what to do"] = Lines(advice)
-        return Cause(facts, {"first_failure": found, "advice": advice})
+        return Cause(facts, {"first_failure": failure.as_json(), "advice": advice})
     if run is None or run.finished or (held := await find_held_descendant(client, run)) is None:
         return Cause({}, {})
     facts = {"held up by": held.summary, "called by": _callers(held.path)}
@@ -52,6 +49,8 @@ def _callers(path: Sequence[AnyRun]) -> Lines:
 
 def _advice(failure: Failure) -> str:
     top, commands = failure.top, [f"'{one}'" for one in failure.commands]
+    if not commands and not top.workflow_id:
+        return f"a retry of {id_of(top)} would be refused, so submit a new task"
     if not commands:  # whether it can run again depends on its workflow
         return f"`coord workflow explain {shlex.quote(top.workflow_id)}` shows how to continue"
     if len(commands) > 1:
@@ -67,7 +66,4 @@ def _advice(failure: Failure) -> str:
         return f"{commands[0]} retries the whole run, and repeats nothing that succeeded"
     if not isinstance(top, Task):
         return f"{commands[0]} resumes it"
-    once = f"{commands[0]} retries it with fresh attempts"
-    if top.state is not TaskState.DEAD or failure.reruns:
-        return once
-    return f"{once};\n'coord task redrive {top.queue}' retries all dead tasks in its queue"
+    return f"{commands[0]} retries it with fresh attempts"

@@ -17,6 +17,7 @@ from agentnode.replay.journal.outcomes import is_mismatch
 from agentnode.replay.journal.slots import shortened
 from coord.client import WorkflowFailedError
 from coord.client.serializer.dropping import would_drop
+from coord.common.remedies import UNREADABLE
 
 _T = TypeVar("_T")
 
@@ -81,7 +82,7 @@ async def park_or_raise(
         raise error
     run.check()
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")
-    reason = f"the code cannot read a recorded outcome: {problem}. {_REMEDY}"
+    reason = f"{UNREADABLE}: {problem}. {_REMEDY}"
     run.rules.parking.note_change(
         reason, entry if entry is not None and _can_run_again(entry) else None
     )

@@ -94,9 +94,10 @@ def _about_keep(difference: Difference) -> str:
     if record.is_decision:
         return f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection"
     if not record.has_outcome:
-        return "Its outcome is unknown: check whether it has happened"
-    is_new = visit is not None and visit.record is None
-    return "--keep does not guess among several calls, or let one pass a decision" if is_new else ""
+        return "Its outcome is unknown: check whether it has happened. --keep does not help"
+    if visit is not None and visit.record is None:
+        return "--keep does not guess among several calls, or let one pass a decision"
+    return "--keep does not help"
 
 
 def _entry(record: Stored) -> str:

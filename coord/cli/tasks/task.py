@@ -353,7 +353,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         found, task = await client.tasks.explain(task_id), None
         if found.state in {TaskState.DEAD, TaskState.CANCELLED} or found.relatives.children:
             task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
-        cause = await find_cause(client, task, found.reasons)
+        cause = await find_cause(client, task)
         found = await with_libraries(client, task_id, await with_stall(client, task_id, found))
         retries = await find_retries(client, task_id, found)
         counts_lost = await counts_lost_leases(client, [task] if task else [])
@@ -366,7 +366,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         cli.out.json(explanation_json(task_id, found, task) | cause.json)
     else:
         cli.out.line(found.summary)
-        cli.out.facts(explanation_facts(found, task, counts_lost=counts_lost) | cause.facts)
+        cli.out.facts(cause.facts | explanation_facts(found, task, counts_lost=counts_lost))
 
 
 remote(app, "journal")(journal)

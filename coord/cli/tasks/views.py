@@ -9,9 +9,10 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
-from coord.client.journal_types import LOCK_SIGNAL
+from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
+from coord.common.remedies import remedy_for
 from coord.common.terminal.text import duration, gist
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
@@ -102,6 +103,13 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
     return ", ".join(signals)
 
 
+def _advice(task: Task) -> str:
+    if task.parked.startswith(CHANGED_REASON):
+        return remedy_for(task.task_id, task.parked.removeprefix(CHANGED_REASON))
+    is_stopped = task.parked or task.state is TaskState.DEAD
+    return f"`coord task explain {task.task_id}` shows how to recover it" if is_stopped else ""
+
+
 def task_facts(
     task: Task, locks: Iterable[str] = (), *, counts_lost: bool = False
 ) -> dict[str, object]:
@@ -146,6 +154,7 @@ def task_facts(
         "checkpoint": bytes_cell(task.checkpoint),
         "result": bytes_cell(task.result),
         "last error": Lines(task.last_error),
+        "what to do": _advice(task),
         "paused by": task.paused_by,
         "stop error": Lines(task.stop_error),
         "submitted": moment(task.submitted_unix_ms),

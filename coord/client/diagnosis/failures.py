@@ -15,7 +15,6 @@ from coord.client.diagnosis.calls import (
     failed_children,
     fatal_outcome,
 )
-from coord.client.diagnosis.locks import is_locked_out
 from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_json
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.runs.entries import call_name
@@ -31,6 +30,7 @@ from coord.client.workflow_types import NodeState, Workflow, WorkflowState
 if TYPE_CHECKING:
     from coord.client.client import Client
 
+REFUSALS: Final = frozenset({"CLEANED_UP", "RETRY_REFUSED"})  # `explain` then rules out a retry
 MAX_DEPTH: Final = 16
 """How many generations a diagnosis follows, both down and up."""
 
@@ -48,7 +48,7 @@ class Failure(NamedTuple):
     that has failed with it. `call` is the step or effect that raised the error, if any. `outcome`
     is the recorded outcome that a plain retry would fail on again, and `rerun` previews the retry
     that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
-    none if its workflow cannot be resumed. `acted_on` are those whose parents have answered their
+    none if the cluster would refuse that. `acted_on` are those whose parents have answered their
     failures with an action or decision. `locked_out` are the tasks that ended inside `ctx.lock`
     and whose lock has had another holder since."""
 
@@ -154,9 +154,12 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     upward = [*reversed(path), *callers]
     acted_on = await _acted_on(client, upward)
     retried = await _runs_to_retry(client, upward, acted_on)
-    origin, failure = failure.origin, failure._replace(retried=tuple(retried), acted_on=acted_on)
-    if retried:
-        failure = failure._replace(locked_out=await _locked_out(client, upward))
+    explained = await _reasons(client, upward) if retried else []
+    if any(task in retried and REFUSALS & reasons for task, reasons in explained):
+        retried, explained = [], []
+    locked_out = tuple(task for task, reasons in explained if "LOCK_TAKEN" in reasons)
+    failure = failure._replace(retried=tuple(retried), acted_on=acted_on, locked_out=locked_out)
+    origin = failure.origin
     if isinstance(origin, Task) and origin.state is TaskState.DEAD and not children:
         with suppress(NotFoundError):  # it was retried or purged meanwhile
             return await _with_calls(client, failure, origin)
@@ -272,13 +275,13 @@ async def _acted_on(client: Client, upward: Sequence[AnyRun]) -> tuple[AnyRun, .
     return tuple(found)
 
 
-async def _locked_out(client: Client, runs: Sequence[AnyRun]) -> tuple[Task, ...]:
+async def _reasons(client: Client, runs: Sequence[AnyRun]) -> list[tuple[Task, set[str]]]:
     found = []
     for run in runs:
         if isinstance(run, Task):
             with suppress(NotFoundError):  # it was purged meanwhile
-                found += [run] if await is_locked_out(client, run.task_id) else []
-    return tuple(found)
+                found.append((run, {*(await client.tasks.explain(run.task_id)).reasons}))
+    return found
 
 
 async def _runs_to_retry(

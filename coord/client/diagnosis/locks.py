@@ -30,12 +30,15 @@ async def lost_lock_notice(client: Client, task_id: str) -> str:
     """Return the warning for a plain retry, or ""."""
     with suppress(CoordError):
         if await is_locked_out(client, task_id):
-            return (
-                f"Task {task_id} has lost a lock that another holder has had since, so it cannot"
-                f" continue in that block. Once it is parked, `coord task resolve {task_id}"
-                f" {_REMEDY}"
-            )
+            return lost_lock_text(task_id)
     return ""
+
+
+def lost_lock_text(task_id: str) -> str:
+    return (
+        f"Task {task_id} has lost a lock that another holder has had since, so it cannot continue"
+        f" in that block. Once it is parked, `coord task resolve {task_id} {_REMEDY}"
+    )
 
 
 async def step_retry_notice(client: Client, change: RunChange, start: int) -> str:

@@ -24,6 +24,7 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.common.lost_locks import LOST_LOCK
+from coord.common.remedies import HANDLER_RAISES, UNREADABLE, keeping_helps
 
 T = TypeVar("T")
 
@@ -65,6 +66,12 @@ def reason_text(task: Task) -> str:
     for changed code, which would name the wrong cause."""
     is_lock = task.parked.startswith(CHANGED_REASON + LOST_LOCK)
     return task.parked.removeprefix(CHANGED_REASON) if is_lock else task.parked
+
+
+def is_resolvable(task: Task) -> bool:
+    """Return whether a task is parked for a reason that an operator's decision may remove."""
+    raises = task.parked.startswith(CHANGED_REASON + HANDLER_RAISES)
+    return task.parked.startswith(CHANGED_REASON) and not raises
 
 
 def blocked_by(task: Task) -> str:
@@ -115,6 +122,8 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
         return ["the run parks again, because it no longer holds its lock"]
     if SKIPPED_DECISION in change.reason:
         return ["the run parks again, because its code skips a recorded decision"]
+    if not keeping_helps(change.reason):
+        return ["the run parks again, unless its code is fixed"]
     lines = [f"{call} gets the outcome of {_named(entry)}" for call, entry in change.pairs]
     lines += [
         f"if the later call in {_named(one)} has changed too, it keeps that entry's outcome"
@@ -136,6 +145,15 @@ def objection(change: RunChange, *, rerun: bool, is_named: bool) -> CoordError |
         why = "--rerun could let it continue although it was rejected. To allow that, name the task"
     text, facts = f"task {change.task_id} cannot be resolved: {why}", {"task_id": change.task_id}
     return FailedPreconditionError(text, "TASK_NOT_RESOLVABLE", metadata=facts)
+
+
+def can_help(change: RunChange, *, rerun: bool, is_named: bool) -> bool:
+    """Return whether a decision is allowed, and may get the deployed code past the obstacle."""
+    if not rerun:
+        return keeping_helps(change.reason)
+    stays_unreadable = change.reason.startswith(UNREADABLE) and not change.discards
+    is_futile = stays_unreadable or change.reason.startswith(HANDLER_RAISES)
+    return not is_futile and objection(change, rerun=True, is_named=is_named) is None
 
 
 def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:

@@ -36,6 +36,7 @@ from coord.client.tasks.convert import (
     submit_groups,
     task_from,
     task_message,
+    with_parking,
 )
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
@@ -405,7 +406,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         if task.finished:
             return result_of(task)
         message = f"timed out waiting for task {task_id} to finish ({task.state.name.lower()})"
-        raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+        raise DeadlineError(with_parking(message, task), "DEADLINE_EXCEEDED", retryable=True)
 
     async def stream(
         self,

@@ -30,7 +30,7 @@ from coord.core.bulk.rules import (
 from coord.core.domain import CommandSpec, Domain, Trim
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.causes import note_error
+from coord.core.tasks.causes import note_cancellation
 from coord.core.tasks.commands.priority import PRIORITY_LEVEL, set_priority
 from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.lifecycle.ending import cancel, forget
@@ -216,8 +216,7 @@ def _overlap(ctx: Context, tables: TaskTables, task: Task) -> Rejected | None:
 def _change_task(ctx: Context, tables: TaskTables, found: Task, command: BulkTasks) -> None:
     queue, task = tables.queues.edit(found.queue), tables.tasks.edit(found.serial)
     if command.action == Action.CANCEL:
-        if command.reason:
-            note_error(task, command.reason)
+        note_cancellation(ctx, task, command.reason)
         cancel(ctx, tables, queue, task)
         drop_outdated_arrivals(tables, queue, 2)  # or the next reader has to drop them all
     elif command.action == Action.RETRY:

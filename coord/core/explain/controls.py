@@ -1,10 +1,13 @@
-"""What `explain` says about pauses and cleanups."""
+"""What `explain` says about pauses, cleanups and refused retries."""
 
 from __future__ import annotations
 
 from coord.core.base.sentences import counted
+from coord.core.domains import text_of
 from coord.core.explain.relatives import Relatives
+from coord.core.state import State
 from coord.core.tasks.holding import is_cleaned_up
+from coord.core.tasks.lifecycle.readmitting import check_readmission
 from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CANCELLED, CLAIMED, DEAD
@@ -29,13 +32,21 @@ def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tu
     if count := pending.count(task.serial):
         said = f"it has {counted(count, 'cleanup')} pending {_until(tables, task.serial)}"
         found.append(("CLEANUP_PENDING", said))
-    if task.state in (DEAD, CANCELLED) and is_cleaned_up(tables, task.serial):
-        found.append(("CLEANED_UP", "it cannot be retried, because cleanups have been triggered"))
     for child in relatives.children:
         if child.cleanup and child.state == "dead":
             said = f"its cleanup {child.id} has failed: retry it with `coord task retry {child.id}`"
             found.append(("CLEANUP_FAILED", said))
     return found
+
+
+def retry_refusal(state: State, task: Task) -> list[tuple[str, str]]:
+    """Say why a failed task cannot be retried. A workflow explains that for its own nodes."""
+    if task.state not in (DEAD, CANCELLED):
+        return []
+    if is_cleaned_up(state.task_tables, task.serial):
+        return [("CLEANED_UP", "it cannot be retried, because cleanups have been triggered")]
+    refused = None if task.flow else check_readmission(state.task_tables, task, state.level)
+    return [] if refused is None else [("RETRY_REFUSED", text_of(refused))]
 
 
 def _until(tables: TaskTables, run: int) -> str:

@@ -93,6 +93,7 @@ class LockReport:
         if task is not None and sees(self._caller, task.queue):
             who = f"worker {row.worker}" if row.worker else f"session {row.session_id}"
             what += "" if serial == owner else f" of its descendant {task.task_id}"
+            what += row.work and f" ({row.work} is still running)"
         left = duration_text(max(0, row.until_ms - max(self._now_ms, self._state.now_ms)))
         return f"is waiting for {who} to stop {what}, whose lease expires in {left} unless renewed"
 

@@ -7,13 +7,14 @@ from functools import partial
 from typing import Final
 
 from coord.common.records import NamedTuple
+from coord.common.remedies import remedy_for
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
-from coord.core.explain.controls import cleanups_of, pause_of
+from coord.core.explain.controls import cleanups_of, pause_of, retry_refusal
 from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.journal.approvals import approval_in
@@ -22,7 +23,7 @@ from coord.core.scheduling.versions import version_in
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_allowed
-from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeout
+from coord.core.tasks.causes import error_text, is_earlier_error, is_start_timeout, is_total_timeout
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
@@ -67,7 +68,7 @@ class Explanation(NamedTuple):
     cannot leave that release. A task whose retry or locks wait for a worker has STOPPING, and
     one whose worker gave up that wait has STOP_ERROR. PAUSED comes first if a task or its ancestor
     is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED.
-    CLEANED_UP means that a retry is refused."""
+    CLEANED_UP or RETRY_REFUSED means that a retry is refused."""
 
     state: TaskState
     summary: str
@@ -127,6 +128,7 @@ def explain_task(
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found = pause_of(info) + found + cleanups_of(state.task_tables, task, relatives)
+    found += retry_refusal(state, task)
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += locks.stopping(task) + _stop_error(task)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
@@ -219,6 +221,9 @@ def _release(state: State, task: Task, workers: list[int]) -> list[tuple[str, st
         said = f"it is pinned to release {task.release}"
         if task.pin.target:
             return [("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there")]
+        if task.pin.refused:
+            move = f"its move to {task.pin.refused} was refused"
+            said = f"{move}, because that release could not continue it; {said}"
         if task.finished or parked_reason(task):
             scope = f"--task {task.task_id}" if task.flow is None else "--workflow ID"
             said += (
@@ -273,14 +278,20 @@ def _finished(level: int, task: Task) -> list[tuple[str, str]]:
         return [("FINISHED", "it has completed")]
     error = _first_line(error_text(task))
     if task.state is TaskState.CANCELLED:
-        return [("FINISHED", f"it was cancelled ({error})" if error else "it was cancelled")]
-    return [("FINISHED", "it is dead"), _cause_of_death(level, task, error)]
+        why = (
+            f"; its last error before that was: {error}"
+            if is_earlier_error(task)
+            else f" ({error})"
+        )
+        return [("FINISHED", f"it was cancelled{why if error else ''}")]
+    reason, said = _cause_of_death(level, task, error)
+    return [("FINISHED", ""), (reason, f"it is dead: {said}")]
 
 
 def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
     used, remark = _attempts(level, task)
     tried = f"{used} attempts used, {remark}" if remark else f"{used} attempts used"
-    last = f"last error: {error}" if error else "no error reported"
+    last = error or "no error reported"
     if is_start_timeout(task):
         return "NOT_STARTED", f"{error} after it became ready; {tried}"
     if is_total_timeout(task):
@@ -290,8 +301,8 @@ def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
             f"it lost {counted(task.lost_leases, 'lease')}, the maximum allowed ({tried}); {last}"
         )
     if task.attempt >= attempts_allowed(level, task):
-        return "ATTEMPTS_USED", f"it ran out of attempts ({tried}); {last}"
-    return "PERMANENT_ERROR", f"its worker reported a non-retryable error ({tried}); {last}"
+        return "ATTEMPTS_USED", f"{last}; it ran out of attempts ({tried})"
+    return "PERMANENT_ERROR", f"{last}; its worker reported a non-retryable error ({tried})"
 
 
 def _attempts(level: int, task: Task) -> tuple[str, str]:
@@ -377,12 +388,12 @@ def _waiting(
         if not parked_reason(task):
             found.append(_given_back(state, task.given_back))
         else:
-            found.append(_rejected(task, task.given_back))
+            found.insert(0, _rejected(task, task.given_back))
     if queue.paused:
         found.append(("QUEUE_PAUSED", _paused(state, queue)))
     if task.state is TaskState.READY:
         held = [(one.reason, one.why) for one in blockers if one.reason not in _SAID_APART]
-        found += held
+        found += [one for one in held if one[0] != PARKED or not has_changed(task)]
         if ahead:
             found.append((BEHIND, behind(ahead)))
         elif not held and not queue.paused:
@@ -431,15 +442,14 @@ def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
     worker, reason, _ = given_back
     if reason.startswith(LOST_LOCK_REASON):
         return PARKED, f"it is parked because {reason.removeprefix(CHANGED_REASON)}"
-    remedy = "after a rollback or a fix"
+    remedy = "it resumes after a rollback or a fix"
     if has_changed(task):
-        remedy = f"after a rollback, or `coord task resolve {task.task_id}` with --keep or --rerun"
+        remedy = remedy_for(task.task_id, reason.removeprefix(CHANGED_REASON))
     elif is_foreign(task):
-        remedy = "on a worker like the one that began it"
+        remedy = "it resumes on a worker like the one that began it"
     elif version := version_in(task.needs):
-        remedy = f"once `coord deployment move` moves it off version {version!a}"
-    said = f"it is parked because on worker {worker or '(unnamed)'} {reason}"
-    return PARKED, f"{said}; this does not use an attempt, and it resumes {remedy}"
+        remedy = f"it resumes once `coord deployment move` moves it off version {version!a}"
+    return PARKED, f"it is parked because {reason} (worker {worker or '(unnamed)'}); {remedy}"
 
 
 def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:

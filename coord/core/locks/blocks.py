@@ -69,6 +69,7 @@ class Stopping:
     ttl_ms: int
     until_ms: int
     ready_at_ms: int = 0  # when its task would be retried without the wait
+    work: str = ""  # what its worker has last reported as still running
 
     def retry_at_ms(self, now_ms: int) -> int:
         """Return the time for which the retry is scheduled while the wait lasts."""
@@ -200,7 +201,8 @@ def _decode_latest(row: GivenRow) -> tuple[Name, Latest]:
 
 
 def _encode_stopping(serial: int, s: Stopping) -> Row:
-    return (serial, s.owners, s.token, s.session_id, s.worker, s.ttl_ms, s.until_ms, s.ready_at_ms)
+    row = (serial, s.owners, s.token, s.session_id, s.worker, s.ttl_ms, s.until_ms, s.ready_at_ms)
+    return (*row, s.work) if s.work else row
 
 
 def _decode_stopping(row: GivenRow) -> tuple[int, Stopping]:

@@ -32,8 +32,10 @@ class Cause(IntEnum):
     HEDGE_LOST = 13  # to the copy with this serial
     ARGUMENTS_UNREAD = 14  # see `coord.core.tasks.declared.catching_up`
     OPTIONS_REFUSED = 15
+    EARLIER_ERROR = 16  # it was cancelled without a reason, and keeps its `last_error`
 
 
+_EARLIER_ERROR_LEVEL: Final = 12
 _TOTAL_TIMEOUT: Final = "total time-out"
 _STORED: Final = {
     Cause.SESSION_EXPIRED: "session expired",
@@ -94,6 +96,20 @@ def note_error(task: Task, error: str) -> None:
     task.cause = None
 
 
+def note_cancellation(ctx: Context, task: Task, reason: str) -> None:
+    """Record the reason for a cancellation, or that the task's error is not that reason."""
+    if reason:
+        note_error(task, reason)
+    elif task.last_error and ctx.level >= _EARLIER_ERROR_LEVEL:
+        task.cause = (int(Cause.EARLIER_ERROR), 0)
+
+
+def is_earlier_error(task: Task) -> bool:
+    """Return whether the error of a cancelled task is that of an earlier failure."""
+    cause = task.cause[0] if task.cause else 0
+    return 0 < cause <= Cause.TOTAL_TIMEOUT or cause in (Cause.NOT_STARTED, Cause.EARLIER_ERROR)
+
+
 def error_text(task: Task) -> str:
     """Why the last attempt, or the task, failed, as it is shown; empty if it did not."""
     return _in_words(task, _SHOWN)
@@ -117,7 +133,7 @@ def is_start_timeout(task: Task) -> bool:
 
 
 def _in_words(task: Task, sentences: dict[Cause, str]) -> str:
-    if task.cause is None:
+    if task.cause is None or task.cause[0] == Cause.EARLIER_ERROR:
         return task.last_error
     cause, value = task.cause
     return sentences[Cause(cause)].format(value)

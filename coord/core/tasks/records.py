@@ -112,6 +112,7 @@ class ReleasePin(NamedTuple):
     target: str = ""  # the release that its next claim will try
     former: str = ""  # the release to which it returns if it does not fit its present one
     is_new: bool = False  # it has recorded no call since its first claim or its restart
+    refused: str = ""  # the release from which it has last returned, because it did not fit
 
 
 class FlowPlace(NamedTuple):

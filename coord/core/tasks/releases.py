@@ -216,7 +216,7 @@ class Releases:
             return False
         if pin := self.held_pin(task):
             if pin.former and reason.startswith((STAYS_REASON, UNUSABLE_REASON)):
-                self.assign(task, pin.former, pin=pin._replace(former=""))
+                self.assign(task, pin.former, pin=pin._replace(former="", refused=task.release))
             return False
         was_behind = task.is_behind
         if reason.startswith((STAYS_REASON, UNUSABLE_REASON)):

@@ -36,7 +36,7 @@ from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
-from coord.client.journal_types import CHANGED_REASON
+from coord.client.tasks.parked import is_resolvable
 from coord.web.dashboard import formats
 from coord.web.dashboard.failures import failure_links, run_link
 from coord.web.dashboard.links import Input, Link, Remedy, sentence
@@ -203,7 +203,7 @@ class _Walk:
 
     def _task_remedies(self, task: Task, why: TaskExplanation) -> list[Remedy]:
         own = {"id": task.task_id}
-        if task.parked.startswith(CHANGED_REASON):
+        if is_resolvable(task):
             return [Remedy("Resolve…", href=self._url("resolve", id=task.task_id))]
         if why.state is TaskState.SUSPENDED:
             names = [name for name in task.waits_for if not name.startswith("$")]
@@ -433,7 +433,9 @@ class _Walk:
     async def _with_failure(self, workflow: Workflow, links: list[Link]) -> list[Link]:
         """Continue the link of a failed node, if its error began in a step or a descendant."""
         failure = await self._diagnose(workflow)
-        if len(failure.path) < 2 or (len(failure.path) == 2 and not failure.place):
+        if len(failure.path) < 2 or (
+            len(failure.path) == 2 and not (failure.place or failure.reruns)
+        ):
             return links
         child, below = failure.path[1], failure._replace(path=failure.path[1:])
         named = f"{kind_of(child)} {id_of(child)} ".lower()

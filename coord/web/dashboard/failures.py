@@ -8,6 +8,7 @@ from typing import Final
 
 from coord.client import JournalEntry, Task
 from coord.client.diagnosis.failures import Failure, is_node
+from coord.client.diagnosis.locks import lost_lock_text
 from coord.client.diagnosis.runs import AnyRun, id_of, kind_of, name_of
 from coord.client.runs.entries import call_name
 from coord.client.tasks.recovery.retrying import has_commitments
@@ -55,6 +56,8 @@ def failure_links(visit: Visit, failure: Failure, first: Link | None = None) -> 
         links.append(_step_link(visit, failure, failure.outcome, text))
     if failure.warning:
         links[-1] = replace(links[-1], text=f"{links[-1].text} {failure.warning}.")
+    for task in failure.locked_out:
+        links[-1] = replace(links[-1], text=f"{links[-1].text} {lost_lock_text(task.task_id)}")
     if remedy := recovery(visit, failure):
         links[-1] = _with(links[-1], remedy)
     return [*links[:-1], replace(links[-1], root=True)]

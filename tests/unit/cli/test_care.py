@@ -157,7 +157,7 @@ def test_explain_says_why_a_task_is_dead_and_what_to_do(cli: Cli) -> None:
     said = cli("task", "explain", "t1").out
     for words in ("3 of 3", "lost leases", "Boom: x\n", "  File y\n", "coord task retry t1"):
         assert words in said
-    assert "coord task redrive q" in said
+    assert said.splitlines()[1].startswith("what to do")
     found = cli("task", "explain", "t1", "-o", "json").json
     assert (found["attempt"], found["max_attempts"], found["lost_leases"]) == (4, 3, 1)
     assert found["last_error"] == "Boom: x\n  File y"

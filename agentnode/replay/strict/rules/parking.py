@@ -23,6 +23,7 @@ from agentnode.replay.strict.records import Past, Remark, Stored, is_follow_up
 from agentnode.replay.strict.revoking import Revocations
 from coord.client.journal_types import PARKED_KEY
 from coord.common.lost_locks import LOST_LOCK
+from coord.common.remedies import HANDLER_RAISES
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _STALL: Final = (
@@ -116,7 +117,7 @@ class StrictParking(Parking):
             if (record.is_answer and is_recorded) or is_last:
                 assert isinstance(record, Stored)
                 raised = outcome.error.partition("\n")[0][:300]
-                reason = f"the handler raises {raised}, but the run had continued to {record}"
+                reason = f"{HANDLER_RAISES} {raised}, but the run had continued to {record}"
                 self.change = Change(f"{reason}. Roll back, or fix the code", record)
                 return
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from coord.common.lost_locks import STILL_RUNNING
 from coord.core.base.context import Context
 from coord.core.locks.blocks import STOPPING_LEVEL, Stopping
 from coord.core.locks.of_runs import holds_lock
@@ -25,6 +26,7 @@ from coord.core.tasks.transitions import arm, requeue
 
 STOPPING_TIMER: Final = 342  # ident: serial; also the kind under which the session holds it
 _MAX_CALLERS: Final = 32
+_MAX_WORK_CHARS: Final = 100
 _MAX_ERROR_CHARS: Final = 1_024
 
 
@@ -127,8 +129,11 @@ def _move_retry(ctx: Context, tables: TaskTables, serial: int, ready_at_ms: int)
 
 
 def note_error(tables: TaskTables, serial: int, error: str) -> None:
-    """Keep a worker's report that it has given up waiting for work of a task."""
-    if error and serial in tables.tasks:
+    """Keep a worker's report that it still waits for work of a task, or has given up."""
+    if error.startswith(STILL_RUNNING):
+        if serial in (rows := tables.locks.blocks.stopping):
+            rows.edit(serial).work = error.removeprefix(STILL_RUNNING)[:_MAX_WORK_CHARS]
+    elif error and serial in tables.tasks:
         task, error = tables.tasks.edit(serial), error[:_MAX_ERROR_CHARS]
         grow_task(tables, task, len(error) - len(task.stop_error))
         task.stop_error = error

@@ -18,7 +18,7 @@ from coord.core.domain import CommandSpec, always, compression_trim
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.causes import note_error
+from coord.core.tasks.causes import note_cancellation
 from coord.core.tasks.commands.shared import (
     CLEANUP_TRIM,
     FOLLOW_TRIM,
@@ -325,8 +325,8 @@ def _cancel(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected |
     if task.finished and not (blocks_key(task) or may_abandon(tables, task)):
         return task_finished(task)
     task = tables.tasks.edit(task.serial)
-    if command.reason and not (task.finished and task.flow is not None):
-        note_error(task, command.reason)
+    if not (task.finished and task.flow is not None):
+        note_cancellation(ctx, task, command.reason)
     end = abandon if task.finished else cancel
     end(ctx, tables, tables.queues.edit(task.queue), task)
     return _changed(task)

@@ -6,6 +6,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import BulkAction, BulkPlan, BulkProgress, TaskFilter, WorkflowFilter
+from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.web.dashboard import formats
 from coord.web.dashboard.run_filter import RunFilter, run_filter
 from coord.web.dashboard.section import Section
@@ -23,7 +24,9 @@ _PAST: Final = {"retry": "Retried", "cancel": "Cancelled", "prioritize": "Change
 async def count(visit: Visit) -> dict[str, object]:
     action, where = _action(visit), run_filter(visit, visit.now_ms)
     plan = await visit.client.bulk.count(action, _conditions(where), priority=_priority(visit))
+    retries_tasks = action is BulkAction.RETRY and where.kind == "tasks" and plan.count > 0
     return {
+        "warning": retries_tasks and await bulk_retry_notice(visit.client, where.of_tasks),
         "title": f"{action.capitalize()} {where.kind}",
         "where": where,
         "plan": plan,

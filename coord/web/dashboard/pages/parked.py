@@ -7,12 +7,13 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
-from coord.client.journal_types import CHANGED_REASON
 from coord.client.tasks.parked import (
     alike,
     blocked_by,
+    can_help,
     consequences,
     for_each,
+    is_resolvable,
     objection,
     parked_tasks,
     reason_text,
@@ -32,10 +33,7 @@ _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 @section.page("parked", title="Parked tasks", nav="runs", refresh_ms=0)
 async def parked(visit: Visit) -> dict[str, object]:
     tasks = await _find(visit, LISTED + 1)
-    rows = [
-        (one, blocked_by(one), reason_text(one), one.parked.startswith(CHANGED_REASON))
-        for one in tasks
-    ]
+    rows = [(one, blocked_by(one), reason_text(one), is_resolvable(one)) for one in tasks]
     return {"rows": rows[:LISTED], "more": len(rows) > LISTED, "where": _filter(visit)}
 
 
@@ -44,12 +42,17 @@ async def review(visit: Visit) -> dict[str, object]:
     if task_id := visit.text("id"):
         task_ids = [task_id]
     else:
-        task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, CHANGED_REASON)]
+        task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
     return {
         "groups": [
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
             for group in alike(changes)
+        ],
+        "decisions": [
+            how
+            for how in ("keep", "rerun")
+            if any(can_help(one, rerun=how == "rerun", is_named=not changes[1:]) for one in changes)
         ],
         "has_lost_locks": any(one.reason.startswith(LOST_LOCK) for one in changes),
         "amount": formats.counted(len(changes), "task"),
@@ -88,11 +91,11 @@ def _filter(visit: Visit) -> TaskFilter:
     return TaskFilter(queue=visit.text("queue"), type=visit.text("type"))
 
 
-async def _find(visit: Visit, limit: int, reason: str = "") -> list[Task]:
+async def _find(visit: Visit, limit: int, *, resolvable: bool = False) -> list[Task]:
     found: list[Task] = []
-    async with aclosing(parked_tasks(visit.client, _filter(visit), tried=bool(reason))) as tasks:
+    async with aclosing(parked_tasks(visit.client, _filter(visit), tried=resolvable)) as tasks:
         async for task in tasks:
-            if task.parked.startswith(reason) or not task.parked:  # a worker is trying it
+            if not resolvable or is_resolvable(task) or not task.parked:  # a worker is trying it
                 found.append(task)
             if len(found) == limit:
                 break

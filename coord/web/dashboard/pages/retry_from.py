@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coord.client.diagnosis.locks import step_retry_notice
 from coord.client.tasks.parked import consequences
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import Done, Visit
@@ -13,7 +14,9 @@ section = Section()
 async def review(visit: Visit) -> dict[str, object]:
     number = _entry(visit)
     change = await visit.client.tasks.preview_retry(visit.required("id"), number)
-    return {"change": change, "entry": number, "lines": consequences(change, rerun=True)}
+    lines = consequences(change, rerun=True)
+    warning = await step_retry_notice(visit.client, change, number)
+    return {"change": change, "entry": number, "lines": lines, "warning": warning}
 
 
 @section.action("task/retry-from")

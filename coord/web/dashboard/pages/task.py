@@ -17,6 +17,7 @@ from coord.client import (
     TaskState,
 )
 from coord.client.diagnosis.failures import diagnose_failure, failed_parent_notice, has_failed
+from coord.client.diagnosis.locks import lost_lock_notice
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
@@ -24,7 +25,6 @@ from coord.common.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.failures import recovery
-from coord.web.dashboard.links import retry_remedy
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
@@ -60,7 +60,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
     ):
         why = await optional(visit.client.tasks.explain(task.id))
         reasons = set(why.reasons if why else ())
-        waits |= bool(reasons & {"STOPPING", "CLEANUP_PENDING", "CLEANUP_FAILED"})
+        waits |= bool(reasons & {"STOPPING", "CLEANUP_PENDING", "CLEANUP_FAILED", "LOCK_TAKEN"})
     is_cleaning = task.state != "dead" and not all(one.finished for one in cleanups)
     return {
         "title": task.type or f"Task {task.id}",
@@ -70,12 +70,11 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "chain": await explain.task_chain(visit, live, failure) if live and waits else [],
         "cleanups": cleanups,
         "cancel_cleans_up": task.state == "dead" and "CLEANUP_PENDING" in reasons,
-        "is_cleaned_up": "CLEANED_UP" in reasons,
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
         "counts_lost": await counts_lost_leases(visit.client, [live] if live else []),
-        "retry": live and failure and (recovery(visit, failure) or retry_remedy(live)),
+        "retry": failure and recovery(visit, failure),
         "signal": explain.signal_remedy("task", task.id),
         "refresh_ms": 2_000 if story.is_running or is_cleaning else _finished_refresh_ms(task),
     }
@@ -168,12 +167,14 @@ def _text_of(chunk: object) -> str:
 
 @section.action("task/retry")
 async def retry(visit: Visit) -> str:
-    state = await visit.client.tasks.retry(task_id := visit.required("id"))
+    lost_lock = await lost_lock_notice(visit.client, task_id := visit.required("id"))
+    state = await visit.client.tasks.retry(task_id)
     if state is TaskState.CANCELLED:
         return f"The agent has continued without {task_id}, and gets its remaining dead letters."
     if state is TaskState.DEAD:
         return f"The agent would repeat the effects of {task_id}. See its mailbox's dead letters."
-    return f"Requeued task {task_id}. {await failed_parent_notice(visit.client, task_id)}".rstrip()
+    notices = filter(None, [lost_lock, await failed_parent_notice(visit.client, task_id)])
+    return " ".join([f"Requeued task {task_id}.", *notices])
 
 
 @section.action("task/cancel")

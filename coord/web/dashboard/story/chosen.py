@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from coord.client import Client
-from coord.client.diagnosis.failures import has_failed
+from coord.client.diagnosis.failures import REFUSALS, has_failed
 from coord.client.runs.entries import note_of
 from coord.client.runs.input_reading import read_inputs
 from coord.client.runs.inputs import StepInputs
@@ -72,7 +72,9 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
         title, outcome = "Error", Content(failed.error.encode())
     chosen.sections.append((title, outcome, download() if entry.outcome else ""))
     if task.live and has_failed(task.live) and not task.turn and can_retry_from(entry):
-        chosen.retry_url = visit.url("retry", id=task.id, entry=entry.number)
+        why = await optional(visit.client.tasks.explain(task.id))
+        if why and REFUSALS.isdisjoint(why.reasons):
+            chosen.retry_url = visit.url("retry", id=task.id, entry=entry.number)
     if step.kind == "approval":
         await _add_decision(visit, chosen)
     return chosen

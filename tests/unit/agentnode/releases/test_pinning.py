@@ -355,3 +355,15 @@ async def test_runs_on_eight_old_releases_progress_together(site):
     await site.go(*tasks, seconds=1)
     assert [await site.outcome(one) for one in tasks] == [[one] * 2 for one in "abcdefgh"]
     assert len(site.keeper.running) == 8
+
+
+async def test_explain_reports_a_move_that_was_refused(site):
+    old = await site.deploy(shop("a", is_broken=True))
+    task = await site.start()
+    assert await site.go(task) == "DEAD"
+    new = await site.deploy(shop("b", prompt="edited"))
+    await site.client.deployments.move(old, new)
+    assert "refused" not in await site.run(f"coord task explain {task}")
+    await site.client.tasks.retry(task)
+    await site.wait()
+    assert f"its move to {new} was refused" in await site.run(f"coord task explain {task}")

@@ -189,7 +189,7 @@ async def test_a_rerun_keeps_what_is_delivered_once(client):
 async def test_a_run_that_too_many_workers_have_tried_is_delayed(client, monkeypatch):
     monkeypatch.setattr("coord.core.tasks.versioning._MAX_SESSIONS", 0)
     task_id = await parked_run(client)
-    assert (await client.tasks.explain(task_id)).reasons == ("DELAYED", "PARKED")
+    assert (await client.tasks.explain(task_id)).reasons == ("PARKED", "DELAYED")
     await client.tasks.resolve(task_id, keep=True)
     assert (await claim(client)).task_id == task_id
 

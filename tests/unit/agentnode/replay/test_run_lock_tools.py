@@ -249,7 +249,8 @@ async def test_the_summary_of_a_deadlock_ends_with_the_cycle(cluster):
     victim = await start(cluster, cross, "b", "a")
     await cluster.advance(10)
     summary = (await cluster.client.tasks.explain(victim.task_id)).summary
-    assert f"which task {victim.task_id} has first [...]; it no longer holds lock 'b'" in summary
+    assert f"which task {victim.task_id} has first [...]; its worker reported" in summary
+    assert "; it no longer holds lock 'b'" in summary
 
 
 @pytest.mark.parametrize("annotation", [TaskLockGrant, object])

@@ -1,0 +1,27 @@
+"""What can continue a run that is parked because its replay differs from its journal.
+
+These functions read the worker's reason, without the prefix that marks it as such a difference."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.common.lost_locks import LOST_LOCK
+
+HANDLER_RAISES: Final = "the handler raises"
+UNREADABLE: Final = "the code cannot read a recorded outcome"
+
+
+def keeping_helps(reason: str) -> bool:
+    """Return False if `coord task resolve --keep` would only park the run again."""
+    is_ruled_out = ". --keep never " in reason or ". --keep does not " in reason
+    return not (is_ruled_out or reason.startswith((LOST_LOCK, HANDLER_RAISES, UNREADABLE)))
+
+
+def remedy_for(task_id: str, reason: str) -> str:
+    """Return the advice for an operator. It proposes a rerun only if nothing else can help."""
+    if reason.startswith(LOST_LOCK):
+        return f"`coord task resolve {task_id} --rerun` takes the lock again and repeats the block"
+    if keeping_helps(reason):
+        return f"it resumes after a rollback, or with `coord task resolve {task_id} --keep`"
+    return "it resumes after a rollback or a fix"
