@@ -11,11 +11,13 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, ContextVar, copy_context
+from inspect import CORO_CREATED, getcoroutinestate
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
 from agentnode.interpreter.coroutines import frame_of, unwrapped
 from agentnode.interpreter.stack import module_of
+from agentnode.interpreter.tasks import calling_as_completed
 from agentnode.replay.execution.scope import Scope
 
 HANDLER_THREAD: Final = "task-"
@@ -212,8 +214,8 @@ class TaskCreator:
     """A task factory that combines `Branches.task_maker` with the loop's earlier factory.
 
     Both want to create the task. So the earlier factory gets a *companion*: a task that starts just
-    before the handler's, shares its context, and ends with it. What that factory sets up around a
-    coroutine, such as a span, thereby applies to the handler's task."""
+    before the handler's, shares its context, and ends or fails with it. What that factory sets up
+    around a coroutine, such as a span or an error report, thereby applies to the handler's task."""
 
     def __init__(self, earlier: Callable[..., asyncio.Task[Any]] | None) -> None:
         self._earlier = earlier
@@ -230,14 +232,37 @@ class TaskCreator:
             return self._earlier(loop, work, **options)
         if options.get("context") is None:
             options["context"] = copy_context()
-        ended = asyncio.Event()
-        waiting: Any = ended.wait()
-        waiting.__qualname__ = getattr(work, "__qualname__", "task")
+        ended: asyncio.Queue[Exception | None] = asyncio.Queue()
+        waiting, running = _accompany(ended), _run_accompanied(work, ended)
+        waiting.__qualname__ = running.__qualname__ = getattr(work, "__qualname__", "task")
         companion = self._earlier(loop, waiting, context=options["context"])
+        companion.add_done_callback(lambda _: companion.cancelled() or companion.exception())
         self._delegates = type(companion).__module__.startswith("agentnode.")
-        task = self(loop, work, **options) if self._delegates else make(work, loop=loop, **options)
-        task.add_done_callback(lambda _: ended.set())
+        if self._delegates:
+            running.close()
+            task = self(loop, work, **options)
+        else:
+            # An eager factory has started the companion. `as_completed` must first sort its work.
+            if getcoroutinestate(waiting) != CORO_CREATED and calling_as_completed() is None:
+                options["eager_start"] = options.get("eager_start") is not False
+            task = make(running, loop=loop, **options)
+            task.add_done_callback(lambda _: work.close())  # it may be cancelled before it starts
+        task.add_done_callback(lambda _: ended.put_nowait(None))
         return task
+
+
+async def _accompany(ended: asyncio.Queue[Exception | None]) -> None:
+    if (error := await ended.get()) is not None:
+        raise error
+
+
+async def _run_accompanied(work: Any, ended: asyncio.Queue[Exception | None]) -> Any:
+    """Pass an exception to the companion. Asking the task for it would mark it as retrieved."""
+    try:
+        return await work
+    except Exception as error:
+        ended.put_nowait(error)
+        raise
 
 
 class _Factory:

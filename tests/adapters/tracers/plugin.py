@@ -16,9 +16,12 @@ class Sentry:
         import sentry_sdk
 
         self._sdk, self._spans = sentry_sdk, (spans := [])
+        self.errors = errors = []
 
         class InMemory(sentry_sdk.transport.Transport):
             def capture_envelope(self, envelope):
+                if (event := envelope.get_event()) and "exception" in event:
+                    errors.append(event["exception"]["values"][-1]["value"])
                 for item in envelope.items:
                     spans.extend(item.payload.json["items"] if item.type == "span" else ())
 

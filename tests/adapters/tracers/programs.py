@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.adapters.tracers.plugin import tracer
+from tests.adapters.tracers.plugin import NAME, tracer
 from tests.support.strict import act, app, world
 
 __all__ = ["app"]
@@ -112,6 +112,20 @@ async def test_a_failure_that_another_job_has_compensated_is_final(app):
     await app.deploy(body, seconds=0)
     await app.task.result(timeout_ms=600_000)
     assert world.ledger == ["refund", "report"]
+
+
+async def test_the_exception_of_a_task_reaches_the_handler_and_sentry(app):
+    async def parse(page):
+        raise ValueError(f"page {page}")
+
+    async def body(ctx):
+        asyncio.create_task(parse("never started")).cancel()
+        return list(map(str, await asyncio.gather(parse(1), parse(2), return_exceptions=True)))
+
+    await app.deploy(body)
+    assert await app.result() == ["page 1", "page 2"]
+    if NAME.startswith("sentry"):
+        assert [one for one in tracer.errors if one.startswith("page")] == ["page 1", "page 2"]
 
 
 def lineages(prefix):
