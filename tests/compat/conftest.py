@@ -21,11 +21,11 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Build]:
     return {commit: extract(commit, tmp_path_factory.mktemp("release")) for commit in OLD_COMMITS}
 
 
-# CI leaves out 0.3.0 to 0.5.0, whose logs `test_released_data.py` replays.
+# CI uses the first release and the latest one, and the release gate all of them.
 @pytest.fixture(
     scope="session",
     params=[
-        pytest.param(one, marks=[pytest.mark.long] * (name in ("0.3.0", "0.4.0", "0.5.0")))
+        pytest.param(one, marks=[pytest.mark.long] * (name in [*RELEASES][1:-1]))
         for name, one in RELEASES.items()
     ],
 )

@@ -49,7 +49,8 @@ class Recording:
 
 def recorded(old: Build, folder: Path, seed: int, entries: int, *snapshots: int) -> Recording:
     at = ", ".join(map(repr, map(str, (folder, seed, entries, old.level, *snapshots))))
-    told = json.loads(old.run("-c", f"{IMPORT_TOOL}; log_tool.main(iter(['record', {at}]))"))
+    script = f"{IMPORT_TOOL}; log_tool.main(iter(['record', {at}]))"
+    told = json.loads(old.run("-c", script, timeout_s=600))
     return Recording(folder, told["found"], told["counts"], snapshots)
 
 
@@ -149,7 +150,6 @@ def values_in(machine: Machine) -> Iterator[Value]:
     yield from (entry.outcome for entry in journal_of(machine.state).entries.values())
 
 
-@pytest.mark.long
 def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, old: Build) -> None:
     """Each release's level is given a rule of a later one, or loses one of its own."""
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"

@@ -13,8 +13,9 @@ import pytest
 from chaos.nemeses.stores import STORES
 from coord.client import Client, CoordError
 from tests.support.chaos_clusters import make, running, writes
+from tests.support.cross_products import sampled
 
-pytestmark = [pytest.mark.integration, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 async def work_until(client: Client, node: str, holds: Callable[[str, set[str]], bool]) -> None:
@@ -31,8 +32,9 @@ async def work_until(client: Client, node: str, holds: Callable[[str, set[str]],
             await asyncio.sleep(0.05)
 
 
-@pytest.mark.parametrize("store", STORES)
-@pytest.mark.parametrize("fault", ["stalled", "full"])
+@sampled(
+    pytest.mark.parametrize("fault", ["stalled", "full"]), pytest.mark.parametrize("store", STORES)
+)
 async def test_the_leader_hands_over_and_recovers(tmp_path: Path, fault: str, store: str) -> None:
     alarm = "DISK_FAILING" if (fault, store) == ("full", "history") else f"DISK_{fault.upper()}"
     async with (

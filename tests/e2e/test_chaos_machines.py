@@ -82,7 +82,6 @@ async def ends_its_victim(cluster: ClusterUnderTest, nemesis: Nemesis) -> str:
     return victim
 
 
-@pytest.mark.long
 async def test_a_slow_disk_is_slow(cluster: ClusterUnderTest) -> None:
     nemesis = make("disk-slow", "all", cluster, 500)
     await nemesis.begin()
@@ -120,7 +119,6 @@ async def test_a_power_cut_loses_what_was_not_synced(cluster: ClusterUnderTest) 
     await nemesis.end()
 
 
-@pytest.mark.long
 async def test_a_torn_write_leaves_half_a_record_that_is_cut_off(
     cluster: ClusterUnderTest,
 ) -> None:
@@ -135,7 +133,6 @@ async def test_a_torn_write_leaves_half_a_record_that_is_cut_off(
 
 
 @pytest.mark.parametrize("variant", ["put-back", "emptied"])
-@pytest.mark.long
 async def test_a_damaged_segment_is_refused(cluster: ClusterUnderTest, variant: str) -> None:
     for _ in range(3):
         await put_ms(cluster, BYTES)
@@ -241,7 +238,6 @@ async def is_compacted(client: Client, revision: int) -> bool:
     return False
 
 
-@pytest.mark.long
 async def test_snapshots_are_taken_and_the_log_before_them_goes(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
@@ -265,7 +261,6 @@ async def test_snapshots_are_taken_and_the_log_before_them_goes(
         assert await writes(cluster)
 
 
-@pytest.mark.long
 async def test_a_node_without_data_whose_wall_clock_was_put_back_rejoins(
     cluster: ClusterUnderTest,
 ) -> None:

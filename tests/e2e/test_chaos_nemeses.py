@@ -43,7 +43,6 @@ async def cluster(shared: ClusterUnderTest) -> AsyncIterator[ClusterUnderTest]:
     assert (len(digests), complaint) == (3, "")
 
 
-@pytest.mark.long
 async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     pids = {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}
@@ -141,7 +140,6 @@ async def test_a_node_that_ends_by_itself_is_noticed(cluster: ClusterUnderTest) 
 
 
 @pytest.mark.parametrize("variant", ["leader", "dead"])
-@pytest.mark.long
 async def test_a_member_is_removed_and_added_again(cluster: ClusterUnderTest, variant: str) -> None:
     async with Client(cluster.endpoints, name="look", use_session=False) as client:
         nemesis = make("members", variant, cluster)

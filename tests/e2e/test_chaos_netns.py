@@ -200,7 +200,6 @@ async def pings_ms(
 
 
 @HOLDS_PACKETS
-@pytest.mark.long
 async def test_packets_are_delayed_in_the_direction_that_is_slow(
     cluster: ClusterUnderTest,
 ) -> None:

@@ -152,7 +152,6 @@ async def test_cuts_during_snapshots_compaction_and_large_values(
         print(f"{len(ledger)} acknowledged tasks survived")
 
 
-@pytest.mark.long
 def test_a_run_with_an_unsynced_log_is_invalid(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(UNSYNCED_LOG)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
@@ -161,7 +160,6 @@ def test_a_run_with_an_unsynced_log_is_invalid(tmp_path, monkeypatch):
     assert (code, run.results()["workloads"]["set"]["valid"]) == (1, False), printed
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("synchronous", "version"), [("EXTRA", 2), ("OFF", 1)])
 def test_a_missing_sync_in_sqlite_is_visible(tmp_path, synchronous, version):
     image = DiskImage(tmp_path)
@@ -191,7 +189,6 @@ async def test_an_interrupted_run_leaves_nothing(tmp_path, number, file):
     await eventually(run.nothing_is_left, 60)
 
 
-@pytest.mark.long
 async def test_a_failed_mount_is_explained_and_undoes_the_others(tmp_path, monkeypatch):
     script = tmp_path / "mount"
     script.write_text(

@@ -5,7 +5,7 @@ import pytest
 from tests.e2e.test_chaos_run import ChaosRun
 from tests.e2e.test_chaos_workers import PYTHON, verdicts
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 MODULE = "tests.support.chaos_rentals"
 
 
@@ -16,6 +16,7 @@ def rentals(tmp_path, runs, *options, variables=""):
     return ChaosRun(tmp_path, *commands, "--seed", "1", *options)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_500_runs_return_their_machines(tmp_path):
     """No worker is frozen: beyond its lease, only the provider could fence its threads."""

@@ -11,7 +11,7 @@ from chaos.run.settle import equal_digests
 from coord.client import Client
 from tests.support.chaos_clusters import make, running, writes
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 NEVER_YIELDS = """
 import runpy

@@ -75,7 +75,6 @@ def test_a_correct_worker_survives_every_default_fault(tmp_path: Path) -> None:
     assert results["promises"]["tasks ran"]["completed"] == 100
 
 
-@pytest.mark.long
 def test_parked_dead_and_stuck_runs_are_reported(tmp_path: Path) -> None:
     options = ("--nemesis", "none", "--duration", "1", "--drain", "12", "--check", "true")
     run = shop(tmp_path, "unlucky", *options)
@@ -107,7 +106,6 @@ def test_a_load_that_does_no_work_has_no_verdict(tmp_path: Path, load: str, comp
     assert not processes_of(run)
 
 
-@pytest.mark.long
 def test_a_worker_that_cannot_start_ends_the_run(tmp_path: Path) -> None:
     run = ChaosRun(tmp_path, "--nodes", "1", "--worker", "echo no module; exit 4")
     code, printed = run.wait()
@@ -134,7 +132,6 @@ def test_nothing_stays_frozen_if_the_harness_is_stopped(tmp_path: Path, number: 
     until(lambda: not processes_of(run))
 
 
-@pytest.mark.long
 async def test_a_cut_reaches_a_worker_that_has_learned_other_addresses(tmp_path: Path) -> None:
     async with running(tmp_path) as cluster, cluster.client("test", timeout_ms=60_000) as client:
         leader = await cluster.leader()

@@ -11,10 +11,11 @@ import pytest
 from coord.client import Client
 from coord.localcluster import LocalCluster, free_base_port
 from tests.support.containers import output_of
+from tests.support.faults import lead
 from tests.support.waiting import eventually
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed")
 async def test_a_watch_and_a_keep_alive_survive_leader_kills(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", 3, free_base_port(3))
@@ -35,8 +36,7 @@ async def test_a_watch_and_a_keep_alive_survive_leader_kills(tmp_path: Path) -> 
         await eventually(renewals.read_text, 60)
         async with Client(cluster.endpoints, timeout_ms=30_000) as client:
             for node in cluster.node_ids:
-                if await asyncio.to_thread(cluster.wait_for_leader) != node:
-                    await client.cluster.transfer_leader(node)
+                await lead(cluster, node)
                 await asyncio.to_thread(cluster.kill, node)
                 await client.kv.put("k", node)
                 await eventually(lambda node=node: node in events.read_text(), 60)

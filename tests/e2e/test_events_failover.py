@@ -10,12 +10,11 @@ from coord.client import Client
 from tests.support.queue_events import published
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.long]
-
-RUNS = 1_000
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
-async def test_each_approval_has_one_event_of_each_kind(default_cluster):
+@pytest.mark.parametrize("runs", [200, pytest.param(1_000, marks=pytest.mark.long)])
+async def test_each_approval_has_one_event_of_each_kind(default_cluster, runs):
     cluster, agent, heard = default_cluster, Agent(events_topic="events"), defaultdict(set)
 
     @agent.task()
@@ -31,16 +30,16 @@ async def test_each_approval_has_one_event_of_each_kind(default_cluster):
             )
 
     async with (
-        Client(cluster.endpoints, namespace="events") as client,
+        Client(cluster.endpoints, namespace=f"events-{runs}") as client,
         agent.connect(client),
         agent.serve(),
     ):
         leader = await asyncio.to_thread(cluster.wait_for_leader)
-        handles = await pay.map(range(RUNS))
+        handles = await pay.map(range(runs))
         await eventually(lambda: len(heard["approval.pending"]) >= 20, timeout_s=120)
         cluster.kill(leader)  # blocks the loop, so that requests stay in flight
-        assert len(heard["approval.decided"]) < RUNS
-        await eventually(lambda: len(heard["approval.decided"]) == RUNS, timeout_s=300)
+        assert len(heard["approval.decided"]) < runs
+        await eventually(lambda: len(heard["approval.decided"]) == runs, timeout_s=300)
         kinds = defaultdict(list)
         for event in await published(client):
             kinds[event.task_id].append(event.kind)

@@ -66,6 +66,7 @@ async def new_node(stack: ExitStack, cluster: LocalCluster, node_id: str) -> New
         f'cluster_id = "{status.cluster_id}"',
         f'node_id = "{node_id}"',
         f"members = {json.dumps(members)}",
+        *(f"{name} = {value}" for name, value in STEADY.items()),
     ]
     folder = cluster.directory.parent / node_id
     log = stack.enter_context(own_node(folder, lines))
@@ -102,7 +103,6 @@ async def removed(client: Client, node_id: str) -> None:
             await client.cluster.remove_member(node_id)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     cluster: LocalCluster,
@@ -178,7 +178,6 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
             await client.kv.put("after", b"1")
 
 
-@pytest.mark.long
 async def test_changes_that_are_not_possible_are_refused(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

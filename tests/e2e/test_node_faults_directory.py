@@ -63,7 +63,7 @@ async def test_a_leader_whose_directory_is_removed_stops_and_another_takes_over(
     await equal_digests(cluster)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
     cluster: LocalCluster,
 ) -> None:
@@ -101,7 +101,7 @@ async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
     await equal_digests(cluster)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_wal_cut_off_after_a_stop_in_order_is_told(
     cluster: LocalCluster,
 ) -> None:

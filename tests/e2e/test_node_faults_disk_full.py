@@ -129,7 +129,6 @@ async def put_until_refused(client: Client) -> None:
     raise AssertionError("the disks take everything")
 
 
-@pytest.mark.long
 async def test_a_follower_with_a_full_disk_holds_nobody_up(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -227,7 +226,6 @@ async def told_no(load: AcknowledgedLoad) -> None:
     )
 
 
-@pytest.mark.long
 async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, disks: Disks) -> None:
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
@@ -246,7 +244,6 @@ async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, dis
     await equal_digests(cluster)
 
 
-@pytest.mark.long
 async def test_a_node_starts_on_a_full_disk_and_votes(cluster: LocalCluster, disks: Disks) -> None:
     """Of three nodes one is down, so that the next leader needs its vote, full as it is."""
     leader, (victim, third) = leader_and_followers(cluster)

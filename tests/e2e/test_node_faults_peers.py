@@ -55,7 +55,7 @@ def stranger(cluster: LocalCluster, cluster_id: str, node_id: str) -> tuple[list
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "reason"),
-    [("cluster", "NOT_HERE"), pytest.param("node", "UNKNOWN_NODE", marks=pytest.mark.long)],
+    [("cluster", "NOT_HERE"), ("node", "UNKNOWN_NODE")],
 )
 async def test_a_stranger_is_refused_and_changes_nothing(
     cluster: LocalCluster, tmp_path: Path, kind: str, reason: str

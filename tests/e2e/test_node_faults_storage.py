@@ -64,9 +64,9 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
     "name",
     [
         "one byte short",
-        pytest.param("half a record behind", marks=pytest.mark.long),
-        pytest.param("cut inside a header", marks=pytest.mark.long),
-        pytest.param("garbage behind", marks=pytest.mark.long),
+        "half a record behind",
+        "cut inside a header",
+        "garbage behind",
     ],
 )
 async def test_a_torn_end_of_the_wal_is_repaired(
@@ -119,7 +119,7 @@ def test_two_nodes_never_share_a_data_directory(cluster: LocalCluster) -> None:
     assert cluster.pids == pids
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_directory_without_vote_or_identity_or_of_another_node_is_refused(
     cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:

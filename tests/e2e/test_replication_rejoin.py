@@ -52,7 +52,7 @@ async def test_a_follower_that_loses_its_data_under_load_rejoins(
     await equal_digests(cluster)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalCluster) -> None:
     cluster = default_cluster
     await asyncio.to_thread(cluster.down, 0)
@@ -75,7 +75,7 @@ async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalClu
     await asyncio.to_thread(cluster.down, 0, wipe=True)  # a node may not have joined yet
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     default_cluster: LocalCluster,
 ) -> None:
@@ -89,7 +89,8 @@ async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     shutil.rmtree(cluster.data_directory(wiped))
     with own_process(cluster, wiped) as log:
         line = await asyncio.to_thread(wait_for_log, log, "replica_does_not_vote_yet")
-        assert f"waiting for a response from {away}" in line
+        # The leader may not have answered yet either.
+        assert away in line.partition("waiting for a response from ")[2]
         assert "role=follower" not in log.read_text()
         await asyncio.to_thread(cluster.start, away)
         await eventually(lambda: "role=follower" in log.read_text(), 90, "admitted")

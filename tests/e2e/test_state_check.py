@@ -79,7 +79,6 @@ def checked_indexes(cluster: LocalCluster) -> dict[str, int]:
     return asyncio.run(ask())
 
 
-@pytest.mark.long
 async def test_a_falsified_node_ends_with_70_and_rejoins_without_its_data(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:

@@ -11,7 +11,7 @@ from coord.integrations.webhooks import webhook_app
 from tests.support.waiting import eventually
 from tests.support.webhooks import SECRET, deliver
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 async def test_each_acknowledged_event_has_one_task(default_cluster):

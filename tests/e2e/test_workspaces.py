@@ -11,7 +11,7 @@ from tests.e2e.test_chaos_run import ChaosRun
 from tests.e2e.test_chaos_workers import verdicts
 from tests.support.chaos_clusters import running
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
 PYTHON = f"{shlex.quote(sys.executable)} -m"
 TIMES = "--lease-ttl-ms 3000 --drain-timeout-ms 500"
 WRITER = f"{PYTHON} agentnode run tests.support.frozen_writer {TIMES}"
@@ -27,6 +27,7 @@ def fixer(tmp_path, module, *options):
     )
 
 
+@pytest.mark.long
 def test_the_example_delivers_the_same_tree_under_every_default_fault(tmp_path):
     run = fixer(tmp_path, "examples.fixer.coder", "--duration", "90")
     code, printed = run.wait(500)
@@ -37,6 +38,7 @@ def test_the_example_delivers_the_same_tree_under_every_default_fault(tmp_path):
     assert run.nothing_is_left()
 
 
+@pytest.mark.long
 def test_the_check_catches_a_folder_without_rollback(tmp_path):
     faults = ("--nodes", "1", "--nemesis", "agent-kill,agent-zombie", "--duration", "90")
     run = fixer(tmp_path, "tests.support.plain_folders", *faults)

@@ -295,7 +295,7 @@ async def test_only_poison_tasks_end_dead(client, tmp_path, count, poisons, seco
         assert "was killed by signal 9" in task.last_error
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_suspect_that_blocks_its_process_does_not_hold_up_others(client, tmp_path) -> None:
     good = await submit(client, "neighbour", 2, 2, max_attempts=1, max_lost_leases=2)
     await submit(client, "hang", max_lost_leases=2)
@@ -306,7 +306,7 @@ async def test_a_suspect_that_blocks_its_process_does_not_hold_up_others(client,
     assert "its event loop was blocked" in spare.log
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_the_crash_of_a_shared_process_repeats_no_effect(client, tmp_path) -> None:
     await submit(client, "neighbour", 1, 600, max_lost_leases=2)
     ids = await submit(client, "crash_in_effect", max_attempts=1, max_lost_leases=2)
@@ -335,7 +335,7 @@ async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_pat
     [
         ("keeper", "shell_out"),
         ("supervisor", "shell_out"),
-        pytest.param("supervisor", "command", marks=pytest.mark.long),
+        ("supervisor", "command"),
     ],
 )
 async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kind) -> None:
@@ -349,11 +349,12 @@ async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kin
             ids = await submit(admin, kind, max_lost_leases=1)
             await eventually(lambda: started(tmp_path), 60)
             family = psutil.Process(first.pid).children(recursive=True)
-            (victim,) = [one.parent() for one in family if one.cmdline()[1:] == ["command.py"]]
+            (child,) = [one for one in family if one.cmdline()[1:] == ["command.py"]]
+            if kind == "command":
+                child = child.parent()  # `agentnode exec` runs each command under a guard
+            victim = child.parent()
             if survivor == "supervisor":
-                (keeper,) = [
-                    one for one in children_of(victim.pid) if "command.py" not in one.cmdline()
-                ]
+                (keeper,) = [one for one in children_of(victim.pid) if one != child]
                 keeper.kill()
             victim.kill()
             (task,) = await admin.tasks.wait(ids, timeout_ms=30_000)
@@ -361,7 +362,7 @@ async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kin
             assert (tmp_path / "ended").exists()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_worker_continues_after_it_kills_a_handler_and_its_child(client, tmp_path) -> None:
     async with worker(tmp_path, client):
         (task_id,) = await submit(client, "browse")
@@ -379,7 +380,7 @@ async def test_a_worker_continues_after_it_kills_a_handler_and_its_child(client,
         await eventually(lambda: not any(map(is_running, started(tmp_path))), 30)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_crash_counts_only_for_running_tasks(client, tmp_path) -> None:
     idle = await submit(client, "sleeper")
     running = await submit(client, "resume", max_lost_leases=1)
@@ -391,7 +392,7 @@ async def test_a_crash_counts_only_for_running_tasks(client, tmp_path) -> None:
     assert {(await client.tasks.get(one)).lost_leases for one in idle} == {0}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_unlucky_agents_run_alongside_endless_suspects(client, tmp_path) -> None:
     async with worker(tmp_path, client):
         await client.mailboxes.request("chat/ann", "hello", timeout_ms=60_000)

@@ -10,7 +10,7 @@ from coord.pb import task_pb2
 from tests.support.secure_nodes import secure_cluster
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.long]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.mark.parametrize(("free_bytes", "alarms"), [(100_000, ()), (0, ("DISK_FULL",))])

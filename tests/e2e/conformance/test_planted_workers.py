@@ -25,10 +25,6 @@ pytestmark = [
     pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER),
 ]
 HANG_S = 20
-IN_CI = {
-    "a commit after a lost lease",
-    "an effect runs twice",
-}
 # Each of these restarts a process. The worker of the gRPC guide, which starts fastest, runs those
 # that it claims in test_shipped_workers.py.
 RESTARTING = {
@@ -61,22 +57,14 @@ async def outcome_with(bug: Bug, shared: Trial, folder: Path, stubs: Path) -> Ou
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "bug",
-    [
-        pytest.param(
-            bug, id=bug.name, marks=pytest.mark.slow if bug.name in IN_CI else pytest.mark.long
-        )
-        for bug in BUGS
-    ],
-)
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 async def test_a_bug_is_caught(bug: Bug, shared: Trial, tmp_path: Path, stubs: Path) -> None:
     outcome = await outcome_with(bug, shared, tmp_path, stubs)
     assert outcome.status is Status.FAILED, outcome
     assert bug.matches(outcome.expected, outcome.happened), outcome
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("check", ["parallel-tasks", "claimed-again"])
 async def test_threads_alone_are_no_bug(
     check: str, shared: Trial, tmp_path: Path, stubs: Path

@@ -55,7 +55,7 @@ async def test_a_deleted_store_is_an_error_even_if_another_replaces_it(site: Sit
             assert await client.kv.get("key") is None
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_copies_and_moved_stores_are_independent(site: Site, tmp_path: Path) -> None:
     async with use_store() as store, Client(store.endpoint) as client:
         task_id = (await client.tasks.submit("work", b"")).task_id
@@ -73,7 +73,7 @@ async def test_copies_and_moved_stores_are_independent(site: Site, tmp_path: Pat
         assert (await client.tasks.get(task_id)).state is TaskState.READY
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_store_is_upgraded_and_then_refused_by_the_older_version(site: Site) -> None:
     older = "from coord.core.base import levels; levels.HIGHEST_LEVEL -= 1"
     for source, level in ((older, HIGHEST_LEVEL - 1), ("", HIGHEST_LEVEL)):
@@ -131,7 +131,7 @@ _OsAppendFile.write = write
 """
 
 
-@pytest.mark.long
+@pytest.mark.slow
 async def test_a_full_disk_is_reported_and_loses_nothing(site: Site) -> None:
     async with use_store() as store, Client(store.endpoint) as client:
         await client.kv.put("key", b"value")
