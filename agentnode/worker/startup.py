@@ -69,7 +69,9 @@ def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
 
 def warn_of_nondeterminism(registry: Registry | None) -> None:
     """Log the handlers that read the clock or a random source outside their steps."""
-    for text in nondeterminism_warnings(registry) if registry is not None else ():
+    for text in (
+        nondeterminism_warnings(registry, with_variables=True) if registry is not None else ()
+    ):
         _warn_once(text)
 
 

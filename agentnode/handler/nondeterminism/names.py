@@ -38,6 +38,9 @@ class Function:
     ) -> None:
         self.node, self._outer, self.owner = node, outer, owner
         self.file: str = outer.file if isinstance(outer, Function) else place_of(outer)[0]
+        self.globals: dict[str, Any] = (
+            outer.globals if isinstance(outer, Function) else globals_of(outer)
+        )
         self._bindings: dict[str, list[object]] = defaultdict(list)
         signature = node.args
         self.parameters = [*signature.posonlyargs, *signature.args, *signature.kwonlyargs]

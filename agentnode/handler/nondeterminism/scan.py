@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from agentnode.base.logs import get_logger
@@ -18,6 +18,7 @@ from agentnode.handler.nondeterminism.application import (
     Application,
     is_passed_to_step,
 )
+from agentnode.handler.nondeterminism.mutations import outer_changes
 from agentnode.handler.nondeterminism.names import (
     CONTEXT,
     Function,
@@ -38,6 +39,11 @@ _TIMEOUT: Final = (
     " ctx.sleep instead: make each a task, await asyncio.wait(tasks,"
     " return_when=asyncio.FIRST_COMPLETED), and cancel the other task"
 )
+_VARIABLE: Final = (
+    "{}:{}: a step changes the variable {!r}, which its handler reads. That is not recorded, so a"
+    " resumed run can lose the change. Return the data from the step, unless it is only a cache or"
+    " a statistic"
+)
 
 
 class _Read(NamedTuple):
@@ -46,9 +52,9 @@ class _Read(NamedTuple):
     replacement: str
 
 
-def nondeterminism_warnings(registry: Registry) -> list[str]:
+def nondeterminism_warnings(registry: Registry, *, with_variables: bool = False) -> list[str]:
     """Return the warnings for handlers that make durable calls, and depend on the clock or a random
-    source outside them."""
+    source outside them. `with_variables` adds those about global variables, which may be caches."""
     found = []
     for handler in registry:
         try:
@@ -59,6 +65,7 @@ def nondeterminism_warnings(registry: Registry) -> list[str]:
         if scan.is_durable:
             found += [_warning(handler, scan.reads)] if scan.reads else []
             found += [_TIMEOUT.format(one, handler.name) for one in scan.timeouts if handler.strict]
+            found += scan.lost_changes() if with_variables and handler.strict else []
     return found
 
 
@@ -85,10 +92,21 @@ class _Scan:
         self.reads: list[_Read] = []
         self.timeouts: dict[str, None] = {}  # their places
         self.is_durable = False
+        self._variables: set[tuple[str, int]] = set()  # those read: their names and values' IDs
+        self._steps: list[Function] = []
         self._seen: set[tuple[ast.AST, ast.Call | None]] = set()
         self._application = application = Application(handler)
         if application.entry is not None:
             self._visit(application.entry)
+
+    def lost_changes(self) -> Iterable[str]:
+        """Return a warning for each global variable that a step changes and the handler reads."""
+        return {
+            name: _VARIABLE.format(step.file, line, name)
+            for step in self._steps
+            for name, line in outer_changes(step)
+            if (name, id(step.globals.get(name))) in self._variables and not step.captures(name)
+        }.values()
 
     def _visit(self, function: Function, made_by: tuple[Function, ast.Call] | None = None) -> None:
         has_callback = made_by and any(map(self._application.source_of, _arguments(*made_by)))
@@ -101,10 +119,14 @@ class _Scan:
         for node in function.nodes:
             if isinstance(node, ast.Call):
                 self._visit_call(function, node)
+            elif isinstance(node, ast.Name) and _is_read_of_global(node, function):
+                self._variables.add((node.id, id(function.globals[node.id])))
 
     def _visit_call(self, function: Function, node: ast.Call) -> None:
         parents, place = function.parents, f"{function.file}:{node.lineno}"
         called, source_of = function.resolve(node.func), self._application.source_of
+        if getattr(node.func, "attr", "") in ("step", "once"):
+            self._steps += filter(None, map(source_of, _arguments(function, node)[:2]))
         if _is_unrecorded_timeout(called, node, function):
             self.timeouts[place] = None
         if not _gets_context(node, function) and _is_only_reported(node, function, parents):
@@ -144,6 +166,13 @@ def _arguments(function: Function, call: ast.Call) -> list[object]:
 
 def _gets_context(call: ast.Call, function: Function) -> bool:
     return any(one is CONTEXT for one in _arguments(function, call))
+
+
+def _is_read_of_global(node: ast.Name, function: Function) -> bool:
+    if node.id not in function.globals or function.binder_of(node.id):
+        return False
+    only_adds = getattr(function.parents[node], "attr", "") in ("append", "add", "extend")
+    return not (only_adds or _is_only_reported(node, function, function.parents))
 
 
 def _is_unrecorded_timeout(called: object, call: ast.Call, function: Function) -> bool:

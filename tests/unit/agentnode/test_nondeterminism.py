@@ -13,7 +13,7 @@ from types import CodeType, FunctionType
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Registry
+from agentnode import Agent, Context, Registry
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Handler
 from coord.testing import LocalCluster
@@ -213,6 +213,34 @@ async def test_workers_warn_once_and_so_does_the_check(load):
         assert re.search(r"calls time\.time\(\) .* applies to uuid\.uuid4\(\) at ", warning)
         report = await checked(cluster.client, module.agent)
         assert (report.warnings, report.is_safe) == ([warning], True)
+
+
+LEDGER: list[str] = []
+STOCK: dict[str, int] = {}
+TOTAL = 0
+
+
+def restock():
+    global TOTAL  # noqa: PLW0603
+    TOTAL = STOCK["tea"] = 1
+    LEDGER.append("tea")
+
+
+async def test_a_worker_warns_of_globals_that_a_step_changes_and_its_handler_reads():
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def count(ctx: Context) -> int:
+        LEDGER.append("began")
+        await ctx.step(restock)
+        return STOCK["tea"] + TOTAL
+
+    async with LocalCluster() as cluster:
+        with capture_logs() as logs:
+            cluster.work(agent)
+            await (await count.submit()).result()
+    text = " ".join(one["event"] for one in logs)
+    assert sorted(re.findall(r"a step changes the variable '(\w+)'", text)) == ["STOCK", "TOTAL"]
 
 
 def handlers_in(source, path):
