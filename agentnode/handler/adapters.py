@@ -23,6 +23,7 @@ from agentnode.handler.nondeterminism.mutations import outer_changes
 from agentnode.handler.nondeterminism.names import Function
 from agentnode.handler.requests import record_model_call as record_model_call  # noqa: PLC0414
 from agentnode.handler.workspaces import FileSnapshot, adopt_files
+from agentnode.interpreter import attribute_reads as attribute_reads  # noqa: PLC0414
 from agentnode.interpreter.source import definition_of
 from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
@@ -39,7 +40,9 @@ from agentnode.replay.strict.data import Reader, UnusableError
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
 from agentnode.replay.strict.rules.matching import StrictRules
+from agentnode.replay.strict.shared_objects import SharedObjects
 from agentnode.replay.strict.state_changes import Snapshot as Snapshot  # noqa: PLC0414
+from agentnode.replay.strict.state_changes import parts_of as parts_of  # noqa: PLC0414
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
@@ -113,10 +116,11 @@ def data_digest(ctx: BaseContext, value: object) -> str:
         return str(error)
 
 
-def snapshot_of(ctx: BaseContext, value: object) -> Snapshot:
-    """Return a snapshot of the same data."""
+def snapshot_of(ctx: BaseContext, value: object, tools: dict[str, object]) -> Snapshot:
+    """Return a snapshot of the same data. For `tools`, see `SharedObjects`."""
     assert isinstance(ctx._run.rules, StrictRules)
-    return Snapshot(value, ctx._run.rules.application, is_trusted=not is_from_file(ctx))
+    shared = SharedObjects(ctx._run.rules.application, tools, ctx._run.branches, parts_of)
+    return Snapshot(value, shared, ctx._run.rules.application, is_trusted=not is_from_file(ctx))
 
 
 def asides_about(ctx: BaseContext, subject: str) -> list[Any]:

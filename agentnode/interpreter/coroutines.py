@@ -40,6 +40,12 @@ def suspended_frames(work: Any) -> list[FrameType]:
     return [frame for _, frame in await_chain(work)]
 
 
+def variables_of(work: Any, is_wanted: Callable[[str], bool]) -> dict[str, dict[str, Any]]:
+    """Return the local variables of a suspended coroutine's functions in the wanted modules."""
+    frames = (one for one in suspended_frames(work) if is_wanted(module_of(one)))
+    return {one.f_code.co_name: dict(one.f_locals) for one in frames}
+
+
 def unwrapped(work: Any) -> Any:
     """Return the coroutine that a tracer's wrapper will await, or else `work` itself."""
     frame = frame_of(work)

@@ -26,11 +26,17 @@ _CONFLICT: Final = (
 _DIFFERS: Final = (
     "the run's context or deps differs from what its tools left there. Restore the classes and"
     " hooks that a deploy has changed, and let hooks store only values that are the same in every"
-    " replay. --keep continues with the state as it is"
+    " replay. If a tool has stored a global object that has changed since, let it store the key or"
+    " a copy.deepcopy. --keep continues with the state as it is"
 )
-_SECRET: Final = (
-    "a tool stored a secret in the run's context or deps. Secrets are never recorded, so a restart"
-    " loses it: set it in the handler, or let each tool fetch it if it is missing"
+_CLIENT: Final = (
+    "a tool stored a client or a secret in the run's context or deps. Those are never recorded, so"
+    " a restart loses it: set it in the handler, or let each tool create it if it is missing"
+)
+_COPY: Final = (
+    "a tool stored an object in the run's context or deps that is no longer in the variable that"
+    " also held it, so this replay uses a copy. If the object changes later, keep it only in the"
+    " context or deps"
 )
 _QUEUE: Final = (
     "a tool changed a queue or an event in the run's context or deps, which a restart does not"
@@ -59,9 +65,11 @@ class RecordedState:
         shared = adapters.state_of(self._ctx)
         if _SUBJECT not in shared:
             entries = adapters.asides_about(self._ctx, _SUBJECT)
-            shared[_SUBJECT] = {key: one for one in entries for key in one["calls"]}, {}
+            shared[_SUBJECT] = {key: one for one in entries for key in one["calls"]}, {}, {}
         self._entries: dict[str, Any] = shared[_SUBJECT][0]  # the latest one of each call
         self._groups: dict[RecordedState, _Group] = shared[_SUBJECT][1]  # those that are open
+        self._lost: dict[tuple[int, str], object] = shared[_SUBJECT][2]  # see `_note_lost_clients`
+        self._tools: dict[str, object] = {}  # what each call can reach, by its key
         self._unseen: dict[str, _Group] = {}  # calls whose changes are made, but do not count yet
         self._seen: set[str] = set()  # calls whose changes count
         self._latest = ""  # the digest in the last entry
@@ -85,11 +93,15 @@ class RecordedState:
             if (recorded := await steps.value("state", now)) and now:
                 await self._expect(recorded == now)
 
-    async def step(self, key: str, name: str, call: Body, step: Callable[[Body], Any]) -> Any:
+    async def step(
+        self, key: str, name: str, tool: object, call: Body, step: Callable[[Body], Any]
+    ) -> Any:
         """Make a tool call with `step`, and leave the state as that call first left it."""
+        self._tools[key] = tool, self._state
         try:
             return await step(lambda: self._execute(key, name, call))
         finally:
+            self._note_lost_clients(key)
             entry = self._entries.get(key, {})
             if "changes" in entry and key not in self._seen and adapters.is_recording(self._ctx):
                 self._seen.update(entry["calls"])
@@ -100,19 +112,23 @@ class RecordedState:
                     self._refuse_if(self._digest() != self._latest, name, _CONFLICT)
 
     @contextmanager
-    def callback(self, key: str) -> Iterator[None]:
+    def callback(self, key: str, function: object) -> Iterator[None]:
         """Enclose code that runs in every replay, and replace its changes with its first ones."""
         if not adapters.is_strict(self._ctx):
             yield
             return
         snapshot, before = self._snapshot(), self._digest()
+        self._tools[key] = function, self._state
+        snapshot.shared.before_call(key)
         yield
         if self._runs > 1 or not adapters.has_level(self._ctx, _LEVEL):
             return
         key, after = f"{key} {before}", self._digest()
         if (entry := self._entries.get(key)) and entry["digest"] != after:
+            with suppress(TypeError):
+                snapshot.changes()  # finds the shared objects to restore
             snapshot.undo()
-            self._refuse_if(not self._apply(snapshot, entry), "on_handoff", _CONFLICT)
+            self._refuse_if(not self._apply(self._snapshot(), entry), "on_handoff", _CONFLICT)
         elif entry is None and after != before and not adapters.is_offline(self._ctx):
             with suppress(TypeError):  # the callback itself repeats a change that is not plain data
                 self._write({"calls": {key: None}, "changes": snapshot.changes(), "digest": after})
@@ -131,11 +147,13 @@ class RecordedState:
 
     async def _call_in(self, group: _Group, key: str, name: str, call: Body) -> Any:
         """A call that ends before anything has changed leaves the group, and does not wait."""
+        group.snapshot.shared.before_call(key)
         group.running += 1
         result, error = None, None
         try:
             try:
-                result = await call()
+                with self._checking_clients(group.snapshot, key):
+                    result = await call()
             except Exception as raised:
                 error = raised
             if self._has_changed(group):
@@ -160,13 +178,45 @@ class RecordedState:
             raise error
         return result
 
+    @contextmanager
+    def _checking_clients(self, snapshot: adapters.Snapshot, key: str) -> Iterator[None]:
+        """Record where a call stores clients, and refuse it if it needs one that was lost."""
+        token = adapters.attribute_reads.reads.set(reads := dict.fromkeys(self._lost, ""))
+        try:
+            yield
+        except BaseException as error:
+            if not isinstance(error, AttributeError):  # it may have failed to create the client
+                reads.clear()
+            raise
+        finally:
+            adapters.attribute_reads.reads.reset(token)
+            snapshot.changed()
+            if snapshot.clients and adapters.is_recording(self._ctx):
+                adapters.warn_once(self._ctx, "tool client", _CLIENT)
+                if adapters.has_level(self._ctx, _LEVEL):
+                    self._write({"calls": {f"{key} clients": None}, "at": [*snapshot.clients]})
+            for (at, name), holder in list(self._lost.items()):
+                if adapters.parts_of(holder).get(name) is not None:
+                    del self._lost[at, name]
+                elif reader := reads.get((at, name)):
+                    adapters.doubt(self._ctx, "tool state", f"{reader!r} needs {name!r}: {_CLIENT}")
+
+    def _note_lost_clients(self, key: str) -> None:
+        """Note the attributes to which a replayed call gave clients, and which are now empty."""
+        for path, name in self._entries.get(f"{key} clients", {}).get("at", ()):
+            holder = self._snapshot().objects.get(path)
+            if holder is not None and adapters.parts_of(holder).get(name) is None:
+                self._lost[id(holder), name] = holder
+                adapters.attribute_reads.report_reads(type(holder))
+
     def _has_changed(self, group: _Group) -> bool:
         """The digest misses changes such as a new order of keys or a removed secret. They count
         only if they can be recorded, because release 0.6.0 accepts them."""
         if group.results or self._digest() != group.digest:
             return True
         with suppress(TypeError):
-            return adapters.has_level(self._ctx, _LEVEL) and any(group.snapshot.changes())
+            return any(group.snapshot.changes()) and adapters.has_level(self._ctx, _LEVEL)
+        adapters.warn_once(self._ctx, "tool client", _CLIENT)  # in a dict or a list
         return False
 
     def _take_back(self, key: str, name: str) -> None:
@@ -182,8 +232,6 @@ class RecordedState:
         del self._groups[self]
         group.ended.set()
         changed = {id(one[0]) for one in group.snapshot.changed()}
-        if group.snapshot.has_new_secret:
-            adapters.warn_once(self._ctx, "tool secret", _SECRET)
         if group.snapshot.has_changed_queue():
             adapters.warn_once(self._ctx, "tool queue", _QUEUE)
         if not (group.results and adapters.is_recording(self._ctx)):
@@ -216,6 +264,8 @@ class RecordedState:
     def _apply(self, snapshot: adapters.Snapshot, entry: dict[str, Any]) -> bool:
         with suppress(LookupError, AttributeError):
             snapshot.apply(entry["changes"])
+        if snapshot.has_copy:
+            adapters.warn_once(self._ctx, "tool copy", _COPY)
         return self._digest() == entry["digest"]
 
     async def _expect(self, is_as_recorded: bool) -> None:
@@ -228,7 +278,7 @@ class RecordedState:
             adapters.doubt(self._ctx, "tool state", text)
 
     def _snapshot(self) -> adapters.Snapshot:
-        return adapters.snapshot_of(self._ctx, self._state)
+        return adapters.snapshot_of(self._ctx, self._state, self._tools)
 
     def _digest(self) -> str:
         return adapters.data_digest(self._ctx, self._state)

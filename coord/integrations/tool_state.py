@@ -21,11 +21,19 @@ _MAX_ITEMS: Final = 16
 
 
 async def call_tool(
-    steps: AgentSteps, key: str, name: str, state: object, call: Body, step: Callable[[Body], Any]
+    steps: AgentSteps,
+    key: str,
+    name: str,
+    state: object,
+    call: Body,
+    step: Callable[[Body], Any],
+    *,
+    tool: object,
 ) -> Any:
-    """Make a tool call with `step`. A strict run records its changes to `state`; others warn."""
+    """Make a tool call with `step`. A strict run records its changes to `state`; others warn.
+    `tool` is the user's function, or else an object that refers to it."""
     if is_strict(steps.ctx) and state is not None:
-        return await RecordedState.of(steps, state).step(key, name, call, step)
+        return await RecordedState.of(steps, state).step(key, name, tool, call, step)
     return await step(partial(_warn_of_change, steps.ctx, name, state, call))
 
 

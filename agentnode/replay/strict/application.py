@@ -14,11 +14,11 @@ from typing import Any, Final
 from agentnode.interpreter.functions import captured_by, cells_of, globals_of
 from agentnode.replay.strict.lists import RecentLists
 
-_OWN_PACKAGES: Final = ("agentnode", "coord")
+OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
 # Lists are missing, because a run may have appended its own objects to a global one.
 _FOLLOWED: Final = (dict, tuple, CellType, MethodType, SimpleNamespace, partial)
-_LEAVES: Final = frozenset({str, int, float, bool, bytes, type(None)})
+LEAVES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _found_outside: Final[deque[object]] = deque(maxlen=64)
 
 
@@ -27,7 +27,7 @@ def is_library(module: str, application: str) -> bool:
     """Return whether a module is part of a library. The package of the handler never is, although
     it may be installed like one."""
     package = module.partition(".")[0]
-    if package in _OWN_PACKAGES or package in sys.builtin_module_names:
+    if package in OWN_PACKAGES or package in sys.builtin_module_names:
         return True
     file = getattr(sys.modules.get(module), "__file__", None) or ""
     return package != application and (file.startswith(_STANDARD_LIBRARY) or "-packages" in file)
@@ -40,7 +40,7 @@ class Application:
         self.handler = handler
         self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
         self.lists = RecentLists()
-        self.copies: dict[int, object] = {}  # of outside objects that tools have stored, by ID
+        self.stored: dict[int, object] = {}  # the outside objects that tools have stored, by ID
         self._classes: dict[type, bool] = {}
 
     def is_defined_by_run(self, kind: type) -> bool:
@@ -52,23 +52,26 @@ class Application:
     def is_outside(self, *wanted: object) -> bool:
         """Return whether any object is outside the run: a global variable, or a variable that the
         handler captures, leads to it through dictionaries and the application's own objects."""
-        return any(self.outside(set(map(id, wanted))))
-
-    def outside(self, ids: set[int], *, in_lists: bool = False) -> Iterator[int]:
-        """Yield those of the IDs whose objects are outside the run. `in_lists` also searches the
-        lists of objects, which may be a shared table or only a log of what runs have made."""
-        yield from ids.intersection(map(id, tuple(_found_outside)))
+        ids = set(map(id, wanted))
+        if ids.intersection(map(id, tuple(_found_outside))):
+            return True
         todo, seen = deque([self.handler, *self._namespaces()]), dict[int, object]()
         while todo and ids:
             if id(one := todo.popleft()) in ids:
-                if not in_lists:
-                    _found_outside.append(one)
-                yield id(one)
-            if type(one) not in _LEAVES and id(one) not in seen:
+                _found_outside.append(one)
+                return True
+            if type(one) not in LEAVES and id(one) not in seen:
                 seen[id(one)] = one
                 todo += self._parts_of(one)
-                if in_lists and type(one) is list and one and type(one[0]) not in _LEAVES:
-                    todo += one
+        return False
+
+    def roots(self) -> dict[object, object]:
+        """Return the handler, and the global variables of each module by the module's name."""
+        found: dict[object, object] = {"<handler>": self.handler}
+        for at, names in enumerate(self._namespaces()):
+            own = {key: one for key, one in names.copy().items() if not key.endswith("__")}
+            found[names.get("__name__") if at else "<globals>"] = own  # a script's name varies
+        return found
 
     def variables(self) -> Iterator[Any]:
         """Yield the values of the global variables, and of those that the handler captures."""

@@ -24,6 +24,7 @@ from agentnode.replay.journal.marks import SCALARS, digest
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.containers import state_of
 from agentnode.replay.strict.data import Reader, UnusableError, _attributes_of
+from agentnode.replay.strict.shared_objects import Found, Parts, SharedObjects
 from coord.client.serializer.environment import is_secret, secret_variables
 from coord.client.serializer.plain import SECRETS, is_record
 
@@ -31,43 +32,47 @@ _ATOMS: Final = (str, bytes, int, float, type(None), type, *SCALARS)
 _CONTAINERS: Final = (dict, list, set, tuple, deque)
 _MODEL_SLOTS: Final = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
 
-Parts = dict[Any, Any]
-
 
 class Snapshot:
     """Shallow copies of the holders in an object."""
 
-    def __init__(self, root: object, application: Application, *, is_trusted: bool) -> None:
+    def __init__(
+        self, root: object, shared: SharedObjects, application: Application, *, is_trusted: bool
+    ) -> None:
         self._application, self._is_trusted = application, is_trusted
-        self._objects: dict[str, Any] = {}  # by the digests of their paths
+        self.objects: dict[str, Any] = {}  # by the digests of their paths
         self.paths: dict[int, str] = {}  # by the IDs of the objects
         self._holders: list[tuple[Any, Parts]] = []
-        self.has_new_secret = False  # `changed` has left one out
+        self.shared = shared
+        self._found: dict[int, tuple[Found, bool]] = {}  # by the numbers of the new holders
+        self._originals: dict[int, tuple[Any, bool]] = {}  # the same, for `apply`
+        self.has_copy = False  # `apply` has not found a shared object
+        self.clients: set[tuple[str, str]] = set()  # the attributes that `changed` has left out
         todo = deque([(type(root).__name__, root)])
         while todo:
             path, value = todo.popleft()
-            self._objects[digest(path, 16)] = value
+            self.objects[digest(path, 16)] = value
             if self.paths.setdefault(id(value), path) == path and self._is_holder(value):
-                self._holders.append((value, parts := _parts_of(value)))
+                self._holders.append((value, parts := parts_of(value)))
                 inner = [key for key in parts if not isinstance(parts[key], _ATOMS)]
                 todo += [(_path(path, value, key), parts[key]) for key in inner]
-        self._states = list(map(state_of, self._objects.values()))
+        self._states = list(map(state_of, self.objects.values()))
 
     def has_changed_queue(self) -> bool:
         """Return whether a queue or an event has changed, which cannot be recorded."""
-        return self._states != list(map(state_of, self._objects.values()))
+        return self._states != list(map(state_of, self.objects.values()))
 
     @cached_property
     def _secrets(self) -> dict[str, str]:
         """The texts that are recorded by name: that of their variable, or their path's digest."""
-        held = {k: v.get_secret_value() for k, v in self._objects.items() if type(v) is SecretStr}
+        held = {k: v.get_secret_value() for k, v in self.objects.items() if type(v) is SecretStr}
         return {k: one for k, one in held.items() if is_secret("SECRET", one)} | secret_variables()
 
     def _is_holder(self, value: object) -> bool:
         if isinstance(value, (*_CONTAINERS, SimpleNamespace)):
             return True
         if (is_library := Reader(self._application).is_library)(type(value)):
-            parts = _parts_of(value).values() if is_record(value) else ()
+            parts = parts_of(value).values() if is_record(value) else ()
             wraps_state = any(is_record(one) and not is_library(type(one)) for one in parts)
             return wraps_state or (is_record(value) and self._is_data(value))
         return not isinstance(value, (*_ATOMS, *SECRETS))
@@ -82,14 +87,14 @@ class Snapshot:
         """Return each changed holder with its old parts, its removed keys and its new parts."""
         found = []
         for holder, old in self._holders:
-            now = _parts_of(holder)
+            now = parts_of(holder)
             moved = _out_of_order(now, old) if isinstance(holder, dict) else set()
             if not isinstance(holder, _CONTAINERS):  # a replay creates its own clients and secrets
                 for key in [key for key in now if now[key] is not old.get(key)]:
                     is_new = now[key] is not None and id(now[key]) not in self.paths
                     if is_new and not (self._is_data(now[key]) or self._is_data(old.get(key))):
                         old[key] = now[key]
-                        self.has_new_secret |= isinstance(now[key], SECRETS)
+                        self.clients.add((digest(self.paths[id(holder)], 16), key))
             removed = [key for key in old if key in moved or key not in now]
             added = {k: v for k, v in now.items() if k in moved or _differs(old.get(k, old), v)}
             if removed or added:
@@ -97,36 +102,46 @@ class Snapshot:
         return found
 
     def changes(self) -> list[Any]:
-        """Return the changes since the snapshot, and the numbers of the new holders that copy an
-        object outside the run. Raises TypeError with a remedy if it cannot."""
+        """Return the changes since the snapshot, and the places of the new holders that other
+        code holds too. Raises TypeError with a remedy if it cannot."""
         found, new, changed = [], dict[int, int](), self.changed()
         for holder, _, removed, added in changed:
             path = self.paths[id(holder)]
             keys = [self._encode(key, path, new) for key in removed]
             found.append([digest(path, 16), keys, self._encode_parts(holder, added, path, new)])
-        holders = {id(one[0]) for one in changed}
-        if holders & self._application.copies.keys() or any(self._application.outside(holders)):
+        holders, stored = [one[0] for one in changed], self._application.stored
+        if any(id(one) in stored for one in holders) or self._application.is_outside(*holders):
             raise TypeError(
-                "the changed object outlives the run. Create the run's state in the handler, and"
-                " let tools reach a shared store or cache as a global variable instead"
+                "the changed object outlives the run, or has a holder that a replay lacks. Put"
+                " its key or a copy.deepcopy of it in the state, and let tools reach a shared"
+                " store or cache as a global variable instead"
             )
-        outside = {*self._application.outside(set(new), in_lists=True), *self._application.copies}
-        return [found, [number for one, number in new.items() if one in outside]]
+        shared = self.shared.find(new, self.paths) if new else ()
+        self._found = {new[id(one.value)]: (one, is_local) for one, is_local in shared}
+        return [found, [[at, *self.shared.place_of(*one)] for at, one in self._found.items()]]
 
     def undo(self) -> None:
-        """Return the holders to the state of the snapshot."""
-        for holder, old, _, _ in self.changed():
-            _update(holder, list(_parts_of(holder)), old)
+        """Restore the holders, and the local objects that `changes` has found in them."""
+        before = [(one.value, one.parts) for one, is_local in self._found.values() if is_local]
+        for holder, old in [one[:2] for one in self.changed()] + before:
+            _update(holder, list(parts_of(holder)), old)
 
     def apply(self, changes: list[Any]) -> None:
         """Make recorded changes. Raises LookupError if an object or a class no longer exists."""
         new: list[Any] = []
-        edits, copies = changes
+        edits, places = changes
+        self._originals = {at: (one.value, is_local) for at, (one, is_local) in self._found.items()}
+        if self._is_trusted and not self._found:  # an exported file may not choose objects
+            values = self.shared.objects_at([place for _, *place in places])
+            for (at, *_, is_local), one in zip(places, values, strict=True):
+                self._originals[at] = None if id(one) in self.paths else one, is_local
         with inert.rebuilding(inert=not self._is_trusted):
             for path, removed, added in edits:
                 keys = [self._decode(key, new) for key in removed]
-                _update(holder := self._objects[path], keys, self._decode_parts(holder, added, new))
-        self._application.copies.update({id(new[number]): new[number] for number in copies})
+                _update(holder := self.objects[path], keys, self._decode_parts(holder, added, new))
+        self.has_copy = any(new[at] is not one for at, (one, _) in self._originals.items())
+        outside = (new[at] for at, *_, is_local in places if not is_local)
+        self._application.stored.update({id(one): one for one in outside})
 
     def _encode_parts(self, holder: Any, parts: Parts, path: str, new: dict[int, int]) -> list[Any]:
         return [
@@ -152,7 +167,7 @@ class Snapshot:
         is_object = kind.__new__ is object.__new__ and self._is_holder(value)
         if (is_object or kind in (dict, list, set)) and loaded(name_of(kind)) is kind:
             new[id(value)] = len(new)
-            return ["new", name_of(kind), self._encode_parts(value, _parts_of(value), path, new)]
+            return ["new", name_of(kind), self._encode_parts(value, parts_of(value), path, new)]
         try:
             return as_data(value)
         except TypeError:
@@ -176,18 +191,24 @@ class Snapshot:
             case ["zoned", text, zone, fold]:
                 return datetime.fromisoformat(text).replace(tzinfo=ZoneInfo(zone), fold=fold)
             case ["old", path]:
-                return self._objects[path]
+                return self.objects[path]
             case ["same", number]:
                 return new[number]
             case ["new", name, pairs]:
-                new.append(value := self._create(loaded(name) or _missing(name)))
-                _update(value, [], self._decode_parts(value, pairs, new))
-                _add_defaults(value)
-                if isinstance(value, BaseModel):  # these values are now recorded, not generated
-                    fields = type(value).model_fields.items()
-                    value.model_fields_set.update(k for k, one in fields if one.default_factory)
-                return value
+                return self._decode_holder(loaded(name) or _missing(name), pairs, new)
         return restore(data, "a value", _missing)
+
+    def _decode_holder(self, kind: type, pairs: list[Any], new: list[Any]) -> Any:
+        original, is_local = self._originals.get(len(new), (None, False))
+        new.append(value := original if type(original) is kind else self._create(kind))
+        parts = self._decode_parts(value, pairs, new)
+        if value is not original or is_local:
+            _update(value, list(parts_of(value)) if value is original else [], parts)
+            _add_defaults(value)
+        if value is not original and isinstance(value, BaseModel):
+            fields = type(value).model_fields.items()  # their values are recorded, not generated
+            value.model_fields_set.update(k for k, one in fields if one.default_factory)
+        return value
 
     def _create(self, kind: Any) -> Any:
         """Run no constructor. An exported file may choose only the application's data classes."""
@@ -218,7 +239,7 @@ def _add_defaults(holder: object) -> None:
         if not hasattr(holder, name):
             info = FieldInfo.from_annotated_attribute(object, field)
             if not info.is_required():
-                one = info.get_default(call_default_factory=True, validated_data=_parts_of(holder))
+                one = info.get_default(call_default_factory=True, validated_data=parts_of(holder))
                 inert.store(holder, name, one)
 
 
@@ -232,7 +253,7 @@ def _out_of_order(now: Parts, old: Parts) -> set[Any]:
     return set(dropwhile(lambda key: key in remaining, now))
 
 
-def _parts_of(holder: Any) -> Parts:
+def parts_of(holder: Any) -> Parts:
     if isinstance(holder, dict | set):
         return dict(holder) if isinstance(holder, dict) else dict.fromkeys(holder)
     if isinstance(holder, BaseModel):
@@ -248,7 +269,7 @@ def _update(holder: Any, removed: list[Any], added: Parts) -> None:
             inert.store(holder, name, value)
     elif not isinstance(holder, tuple):
         lost = set(removed)
-        parts = {key: one for key, one in _parts_of(holder).items() if key not in lost} | added
+        parts = {key: one for key, one in parts_of(holder).items() if key not in lost} | added
         holder.clear()
         if isinstance(holder, dict | set):
             holder.update(parts)

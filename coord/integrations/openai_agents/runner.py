@@ -227,7 +227,8 @@ class _JournaledAgents:
 
         async def invoke(context: Any, arguments: str) -> Any:
             key = self._steps.next_key(f"handoff:{handoff.tool_name}")
-            with RecordedState.of(self._steps, context.context).callback(key):
+            state = RecordedState.of(self._steps, context.context)
+            with state.callback(key, handoff.on_invoke_handoff):
                 return self.of(await handoff.on_invoke_handoff(context, arguments))
 
         durable = copy.copy(handoff)

@@ -57,7 +57,9 @@ def journaled_tool(tool: Any, steps: AgentSteps) -> Any:
         call = partial(_call, run, tool, context, arguments)
         step = partial(run.step, key, describe=partial(tool_input, tool.name, arguments))
         with run.noting_failure():
-            record = await call_tool(run.steps, key, tool.name, context.context, call, step)
+            record = await call_tool(
+                run.steps, key, tool.name, context.context, call, step, tool=inspect.unwrap(tool)
+            )
         setattr(context, _IS_ERROR, record.get("is_error", False))
         if "usage" in record:
             context.usage.add(deserialize_usage(record["usage"]))

@@ -250,7 +250,7 @@ async def test_secrets_and_unchanged_fields_are_not_recorded(cluster):
     stored = b"".join(one.outcome for one in journal)
     assert b"visible" in stored
     assert b"hunter" not in stored
-    assert "Secrets are never recorded" in str(logs)
+    assert "a client or a secret" in str(logs)
 
 
 @pytest.mark.parametrize(
