@@ -7,14 +7,15 @@ msgpack: [table, row, row, ...], one such list after the other. The body of the 
 of all rows, SHA-256 of all chunks before]. If the end chunk is missing or does not match, the
 snapshot is truncated or changed. A reference is a msgpack extension (`coord.node.codec.values`).
 
-A chunk holds 256 KiB, or one larger row. A row larger than 4 MiB (no key, task or lock is that
-large, but a kept reply can be) gets its own chunks, called pieces: their concatenated bodies are
-[table, row]. The last piece counts as one row, the others as none. Versions that do not know pieces
-refuse such a snapshot, but can read every other one.
+A chunk holds up to 256 KiB, or one larger row. A row larger than 4 MiB (no key, task or lock is
+that large, but a kept reply can be) gets its own chunks, called pieces: their concatenated bodies
+are [table, row]. The last piece counts as one row, the others as none. Versions that do not know
+pieces refuse such a snapshot, but can read every other one.
 """
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
@@ -61,9 +62,10 @@ class SnapshotEncoder:
     `coord.replication.port.SnapshotSource`.
 
     The rows that wait to be packed are references to values of the state, not copies. `on_refs`
-    gets the references that are packed."""
+    gets the references that are packed. A chunk also ends once it has `chunk_rows` rows."""
 
     __slots__ = (
+        "_chunk_rows",
         "_ended",
         "_exhausted",
         "_number",
@@ -77,7 +79,10 @@ class SnapshotEncoder:
         "_total",
     )
 
-    def __init__(self, source: RowSource, on_refs: OnRefs | None = None) -> None:
+    def __init__(
+        self, source: RowSource, on_refs: OnRefs | None = None, chunk_rows: float = math.inf
+    ) -> None:
+        self._chunk_rows = chunk_rows
         self._on_refs = on_refs
         self._source = source
         self._packer = msgpack.Packer(autoreset=False, default=ref_packer(on_refs))
@@ -143,6 +148,8 @@ class SnapshotEncoder:
             if not packed:
                 break
             count += packed
+            if count >= self._chunk_rows:
+                break
         return count
 
     def _read(self, at_once: int) -> bool:

@@ -1,8 +1,11 @@
 """The leader's search for idle journals, which it seals (`coord.core.journal.sealing`).
 
 A pass walks the unsealed journals in slices, with a few commands in flight, so that it keeps up
-even while commits are slow. Nothing about it is replicated: a new leader starts its own pass. An
-idle cluster with nothing to seal sets no timer.
+even while commits are slow. It is spread over time, because all nodes apply its commands together,
+and a burst of them would delay every write.
+
+Nothing about it is replicated: a new leader starts its own pass. An idle cluster with nothing to
+seal sets no timer.
 """
 
 from __future__ import annotations
@@ -33,8 +36,18 @@ from coord.replication.port import ReplicationError
 
 SEAL_AFTER_MS: Final = 60_000
 _PASSES_PER_DELAY: Final = 4
-_PAUSE_S: Final = 0.01  # between slices
+_PASS_SHARE: Final = 0.5  # of the delay: the time in which a pass can seal all unsealed entries
+_MIN_SLICE_ENTRIES: Final = 64
+_MIN_PAUSE_S, _MAX_PAUSE_S = 0.01, 0.05  # between slices
 _MAX_IN_FLIGHT: Final = 8  # commands
+
+
+def _pace(entries_per_s: float) -> tuple[int, float]:
+    """Return the entries of a slice and the pause after it, for at least this rate if possible."""
+    entries = max(_MIN_SLICE_ENTRIES, round(entries_per_s * _MAX_PAUSE_S))
+    if entries <= ENTRIES_AT_ONCE:
+        return entries, _MAX_PAUSE_S
+    return ENTRIES_AT_ONCE, max(_MIN_PAUSE_S, ENTRIES_AT_ONCE / entries_per_s)
 
 
 class Sealer(Part):
@@ -58,6 +71,7 @@ class Sealer(Part):
         self._has_space = has_space
         self._is_active = False
         self._wants_pass = False
+        self._slice_entries, self._pause_s = _pace(0)
         self._timer: Timer | None = None  # stays set until the end of its pass
         self._in_flight: list[Outcome[Any]] = []
         self._paused_after: int | None = None  # where the pass continues once a command has ended
@@ -94,6 +108,8 @@ class Sealer(Part):
         state = self._state()
         if not after:
             self._wants_pass = False
+            pass_s = self._after_ms / 1000 * _PASS_SHARE
+            self._slice_entries, self._pause_s = _pace(journal_of(state).storage.rows.size / pass_s)
         if state.level < SEALING_LEVEL or state.ctx.on_hold:
             self._continue(0)
             return
@@ -108,7 +124,7 @@ class Sealer(Part):
     def _find_idle(self, state: State, serial: int) -> tuple[list[int], int]:
         """Return the next idle journals, and the last serial examined, which is 0 at the end."""
         tables, idle_since_ms = journal_of(state), self._clock.now_ms() - self._after_ms
-        found, left = [], ENTRIES_AT_ONCE
+        found, left = [], self._slice_entries
         while left > 0 and (serial := next_unsealed(tables, serial)):
             length = sealable_entries(tables, serial, state.level)
             left -= 1
@@ -148,6 +164,6 @@ class Sealer(Part):
         if len(self._in_flight) >= (_MAX_IN_FLIGHT if after else 1):
             self._paused_after = after
         elif after:
-            self._schedule(_PAUSE_S, after)
+            self._schedule(self._pause_s, after)
         else:
             self._plan_pass()

@@ -28,6 +28,8 @@ from coord.replication.port import DigestGivenUpError, DigestSource, OnKeys, Sna
 from coord.storage.values.front import Values
 
 _FIRST_SCHEME: Final = "coord-0.1.0"
+# Requests wait while a chunk is made, and a full one would hold over a thousand tasks.
+_SNAPSHOT_CHUNK_ROWS: Final = 64
 _HEAVY_EXPIRIES: Final = 200  # a few ms of work
 
 AppliedCallback = Callable[[Iterable[Event]], None]
@@ -137,7 +139,7 @@ class ReplicatedStateMachine:
         """See `StateMachine.begin_snapshot`."""
         for callback in self._on_snapshot:
             callback()
-        return SnapshotEncoder(self.machine.freeze(), _on_refs(on_keys))
+        return SnapshotEncoder(self.machine.freeze(), _on_refs(on_keys), _SNAPSHOT_CHUNK_ROWS)
 
     def begin_digest(self) -> DigestSource:
         """See `StateMachine.begin_digest`."""

@@ -70,6 +70,13 @@ def test_the_source_is_asked_for_what_fits() -> None:
     assert source.asked == [1, 1, 1]
 
 
+def test_small_rows_can_end_a_chunk_early():
+    rows = [("t", (number,)) for number in range(1_000)]
+    chunks = list(iter(SnapshotEncoder(ListSource(rows), chunk_rows=64).next_chunk, None))
+    assert rows_of(chunks) == rows
+    assert len(chunks) > 1_000 / 70
+
+
 def test_closing_ends_it() -> None:
     source = ListSource(ROWS)
     encoder = SnapshotEncoder(source)
