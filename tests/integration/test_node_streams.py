@@ -12,7 +12,7 @@ import grpc.aio
 import pytest
 from google.protobuf.message import Message
 
-from coord.core.locks.queries import is_waiting
+from coord.core.base.names import in_default
 from coord.node.rpc.status import reason_in
 from coord.node.rpc.streams import calls as call_stream
 from coord.pb import common_pb2, lock_pb2, task_pb2
@@ -162,12 +162,12 @@ async def test_a_wait_given_up_ends_at_the_node(node: LocalNode, how: str) -> No
     await stream.answer(await stream.call(ACQUIRE, acquire(holder, 0)))
     number = await stream.call(ACQUIRE, acquire(waiter, 60_000))
     state = node.server.state_machine.state
-    await eventually(lambda: is_waiting(state, "l", waiter, "h"))
+    await eventually(lambda: (in_default("l"), waiter, "h") in state.waiting)
     if how == "cancelled":
         await stream.send(pb.CallBatch(cancelled=[number]))
     else:
         stream.rpc.cancel()
-    await eventually(lambda: not is_waiting(state, "l", waiter, "h"))
+    await eventually(lambda: (in_default("l"), waiter, "h") not in state.waiting)
     assert number not in stream.answers
 
 

@@ -104,17 +104,6 @@ def holders_version(shares: list[Lock]) -> str:
     return f"{len(shares)}.{max([one.mod_revision for one in shares], default=0)}"
 
 
-def is_waiting(
-    state: State,
-    name: str,
-    session_id: int,
-    holder: str,
-    namespace: str = DEFAULT_NAMESPACE,
-) -> bool:
-    """Return whether this contender is in the queue of the lock."""
-    return ((namespace, name), session_id, holder) in state.waiting
-
-
 def list_locks(
     state: State,
     prefix: str = "",

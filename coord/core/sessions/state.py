@@ -74,10 +74,6 @@ class Session:
         """Return whether a caller may use the session. Without rules, everybody may."""
         return caller is None or caller.owns(self.user, self.session_id, self.opened_with)
 
-    def serves(self, queue: Name) -> bool:
-        """Return whether the session is a worker of this queue."""
-        return self.kind == WORKER_KIND and self.namespace == queue[0] and queue[1] in self.queues
-
 
 # A kept reply: the reply, the digest of the request (`Registry.digest_of`; 0 if none was recorded),
 # and the size of the reply (`coord.core.base.replies`), which is derived. One is created for every

@@ -106,13 +106,10 @@ def check_publish(
     ctx: Context,
     tables: TopicTables,
     messages: Sequence[NewMessage],
-    *,
-    quota: bool = True,
 ) -> Rejected | None:
-    """Return why these messages cannot all be published, or None. Without `quota`, that of the
-    namespace does not apply."""
+    """Return why these messages cannot all be published, or None."""
     plans: dict[str, _Plan] = {}
-    has_quota = quota and tables.tasks.namespace_quotas.get(ctx.namespace) is not None
+    has_quota = tables.tasks.namespace_quotas.get(ctx.namespace) is not None
     floor = tables.offset_floor
     new_topics = size = 0
     for message in messages:

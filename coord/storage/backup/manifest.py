@@ -9,7 +9,6 @@ from typing import Any, Final, TypeVar
 from coord.common.records import dataclass
 
 QUORUM: Final = "quorum"
-SURVIVOR: Final = "survivor"
 DIRECTORY: Final = "directory"
 
 _TYPES: Final = {"str": (str,), "int": (int,), "int | None": (int, type(None))}
