@@ -50,7 +50,7 @@ def _callers(path: Sequence[AnyRun]) -> Lines:
 def _advice(failure: Failure) -> str:
     top, commands = failure.top, [f"'{one}'" for one in failure.commands]
     if not commands and not top.workflow_id:
-        return f"a retry of {id_of(top)} would be refused, so submit a new task"
+        return f"a retry of {id_of(top)} would be refused now, but you can submit a new task"
     if not commands:  # whether it can run again depends on its workflow
         return f"`coord workflow explain {shlex.quote(top.workflow_id)}` shows how to continue"
     if len(commands) > 1:

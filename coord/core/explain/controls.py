@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+from coord.core.base.refusal import Reason
 from coord.core.base.sentences import counted
-from coord.core.domains import text_of
 from coord.core.explain.relatives import Relatives
 from coord.core.state import State
 from coord.core.tasks.holding import is_cleaned_up
@@ -12,6 +14,11 @@ from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CANCELLED, CLAIMED, DEAD
 from coord.core.tasks.tables import TaskTables
+
+_NO_RETRY: Final = {
+    Reason.SCHEDULE_BUSY: "it cannot be retried until the current run of its schedule has ended",
+    Reason.TASK_FINISHED: "it cannot be retried, because it is the losing copy of a hedged call",
+}
 
 
 def pause_of(info: TaskInfo) -> list[tuple[str, str]]:
@@ -46,7 +53,7 @@ def retry_refusal(state: State, task: Task) -> list[tuple[str, str]]:
     if is_cleaned_up(state.task_tables, task.serial):
         return [("CLEANED_UP", "it cannot be retried, because cleanups have been triggered")]
     refused = None if task.flow else check_readmission(state.task_tables, task, state.level)
-    return [] if refused is None else [("RETRY_REFUSED", text_of(refused))]
+    return [("RETRY_REFUSED", _NO_RETRY.get(refused.reason, refused.message))] if refused else []
 
 
 def _until(tables: TaskTables, run: int) -> str:

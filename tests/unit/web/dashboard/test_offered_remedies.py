@@ -176,10 +176,10 @@ async def test_the_copy_that_lost_a_hedge_offers_no_retry():
         await start(d, ask)
         await d.cluster.advance(5)
         [task] = [one.task_id for one in await tasks.list() if one.state.name == "CANCELLED"]
-        with pytest.raises(CoordError) as refusal:
+        with pytest.raises(CoordError):
             await tasks.retry(task)
         said = await coord(d, f"explain {task}")
-        assert refusal.value.message in said
+        assert "cannot be retried, because it is the losing copy" in said
         assert f"coord task retry {task}" not in said
         assert "Retry" not in (await d.get("task", id=task)).text
 
