@@ -192,8 +192,8 @@ BUGS = {
     ),
     "files_follow_their_run": (
         "submit+workspace+crash",
-        "agentnode.workspace.workspace.Workspace.switch",
-        lambda original, workspace, *_, **__: original(workspace, workspace._directory.tree),
+        "agentnode.Context.restore_files",
+        lambda original, ctx, root, files: ctx.snapshot_files(root),
     ),
     "a_changed_priority_applies": (
         "submit+key+priority+crash",

@@ -3,7 +3,7 @@
 import pytest
 
 from agentnode.workspace.files import Files
-from agentnode.workspace.workspace import Workspace
+from agentnode.workspace.step import Step
 from tests.support.effort import seeds
 from tests.support.workspace_trials import trial
 from tests.support.workspaces import disk  # noqa: F401
@@ -24,7 +24,7 @@ async def _nothing(self):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("owner", "name", "bug"),
-    [(Files, "_has_active_steps", lambda self: False), (Workspace, "roll_back", _nothing)],
+    [(Files, "_has_possible_writers", lambda self: False), (Step, "take_back", _nothing)],
     ids=["overlapping steps are recorded apart", "a try keeps its changes"],
 )
 async def test_the_trials_catch_a_planted_bug(monkeypatch, owner, name, bug):
