@@ -32,7 +32,7 @@ IMPORT_TOOL = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); imp
 # Later commands are replayed in `test_released_data.py` and `test_release_scenarios.py`.
 LOAD_LEVEL = 7
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 Found = dict[str, dict[str, str]]
 

@@ -97,9 +97,11 @@ async def test_a_missing_sync_loses_an_acknowledged_write(tmp_path, sync_faults)
             assert await client.kv.get("unsynced") is None
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("nodes", "target"), [(1, "all"), (3, "one"), (3, "all")])
+@pytest.mark.parametrize(
+    ("nodes", "target"),
+    [(1, "all"), *(pytest.param(3, one, marks=pytest.mark.long) for one in ("one", "all"))],
+)
 async def test_cuts_during_snapshots_compaction_and_large_values(
     tmp_path, sync_faults, nodes, target
 ):

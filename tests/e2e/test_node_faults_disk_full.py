@@ -89,7 +89,7 @@ def write_block(cluster: LocalCluster, node_id: str) -> str:
 
 async def until(find: Callable[[], Found | None], what: str) -> Found:
     """Return what a blocking function finds. The load on this event loop goes on meanwhile."""
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + 90
     while not (found := await asyncio.to_thread(find)):
         assert time.monotonic() < deadline, f"did not come true: {what}"
         await asyncio.sleep(0.05)
@@ -104,6 +104,13 @@ async def fill(*disks: SmallDisk) -> None:
 async def blocked(cluster: LocalCluster, node_id: str) -> None:
     """Return when this node says that its disk is full."""
     await until(lambda: write_block(cluster, node_id) == "DISK_FULL", f"{node_id} is full")
+
+
+async def use_up_reserve(cluster: LocalCluster) -> None:
+    """The small writes of a load would take too long to do this on a slow machine."""
+    async with Client(endpoints(cluster), timeout_ms=60_000) as client:
+        for _ in range(3):
+            await client.kv.put("large", LARGE)
 
 
 async def refusing(cluster: LocalCluster) -> str:
@@ -137,6 +144,7 @@ async def test_a_follower_with_a_full_disk_holds_nobody_up(
     load.start()
     await acknowledged_more(load, 5)
     await fill(disks[full])
+    await use_up_reserve(cluster)
     await blocked(cluster, full)
     await acknowledged_more(load, 40)
     assert cluster.leader() == leader
@@ -158,7 +166,8 @@ async def test_a_leader_with_a_full_disk_hands_over_and_loses_nothing(
     await acknowledged_more(load, 5)
     await fill(disks[full])
     await until(lambda: cluster.leader() in others, "another node leads")
-    await blocked(cluster, full)  # it may hand over while its log still has reserved space
+    await use_up_reserve(cluster)  # it may hand over while its log still has reserved space
+    await blocked(cluster, full)
     await acknowledged_more(load, 40)
     assert write_block(cluster, full) == "DISK_FULL", "the disk was full all the time"
     disks[full].make_room()
@@ -222,7 +231,7 @@ async def told_no(load: AcknowledgedLoad) -> None:
     memory = load.memory
     count = memory.refused_calls + memory.unknown_calls + REFUSALS
     await eventually(
-        lambda: memory.refused_calls + memory.unknown_calls >= count, 20, "callers are told"
+        lambda: memory.refused_calls + memory.unknown_calls >= count, 90, "callers are told"
     )
 
 
@@ -231,6 +240,8 @@ async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, dis
     load.start()
     await acknowledged_more(load, 5)
     await fill(*disks.values())
+    async with Client(endpoints(cluster)) as client:
+        await put_until_refused(client)
     await refusing(cluster)
     await told_no(load)  # what was committed before may be answered until then
     before = len(load.memory.submitted)

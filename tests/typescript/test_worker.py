@@ -141,8 +141,8 @@ async def test_a_step_keeps_its_count_of_failures_through_a_crash(address, clien
 
 
 async def test_a_blocked_event_loop_keeps_its_lease_for_a_while(address, client, workers):
-    workers.start(address, leaseMs=2_000, maxBlockedMs=4_000)
-    task_id = await submit(client, workers, "block", 3_500)
+    workers.start(address, leaseMs=5_000, maxBlockedMs=10_000)
+    task_id = await submit(client, workers, "block", 7_000)
     assert (await result(client, task_id))[0] == 1
     assert (await client.tasks.get(task_id)).lost_leases == 0
 

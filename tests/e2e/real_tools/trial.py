@@ -47,7 +47,8 @@ async def run_trial(
     ignore = (source / ".gitignore").read_text().splitlines()
     steps = [*script(project).items()]
 
-    async with agent.connect(variables["COORD_ENDPOINTS"]) as client:
+    client = Client(variables["COORD_ENDPOINTS"], timeout_ms=120_000)
+    async with client, agent.connect(client):
         handle = await follow_script.submit(steps, project.use_exec, project.setup, ignore)
         result = asyncio.create_task(handle.result())
         try:
@@ -59,7 +60,8 @@ async def run_trial(
             async with machine(folder, {**variables, "KILL_AFTER": "", "PLANTED_BUG": planted_bug}):
                 returned = await asyncio.wait_for(result, 300)
         except BaseException:
-            if result.cancel() or result.cancelled():
+            result.cancel()
+            if not (await client.tasks.get(handle.task_id)).state.finished:
                 await handle.cancel()  # the workers of the next trial serve the same queue
             raise
         finally:
