@@ -53,6 +53,11 @@ def sealable_entries(tables: JournalTables, serial: int, level: int) -> int:
     return journal.last if in_memory <= journal.last * _MAX_BYTES_PER_ENTRY else 0
 
 
+def unsealed_entries(tables: JournalTables) -> int:
+    """Return the total length of the journals that are not sealed."""
+    return tables.storage.rows.size
+
+
 def next_unsealed(tables: JournalTables, after: int) -> int:
     """Return the next serial whose journal is not sealed, or 0 if there is none."""
     return next(tables.storage.rows.keys_between((after + 1, 0)), (0, 0))[0]

@@ -23,6 +23,7 @@ from coord.core.journal.sealing import (
     SealJournals,
     next_unsealed,
     sealable_entries,
+    unsealed_entries,
 )
 from coord.core.state import State
 from coord.node.codec.tasks.journal import JournalKind
@@ -109,7 +110,7 @@ class Sealer(Part):
         if not after:
             self._wants_pass = False
             pass_s = self._after_ms / 1000 * _PASS_SHARE
-            self._slice_entries, self._pause_s = _pace(journal_of(state).storage.rows.size / pass_s)
+            self._slice_entries, self._pause_s = _pace(unsealed_entries(journal_of(state)) / pass_s)
         if state.level < SEALING_LEVEL or state.ctx.on_hold:
             self._continue(0)
             return
