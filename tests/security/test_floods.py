@@ -175,6 +175,8 @@ async def test_messages_that_grow_when_they_are_unpacked(tmp_path: Path) -> None
     """50 KB become 50 MiB, on fifty connections."""
     packer = zlib.compressobj(9, zlib.DEFLATED, 31)
     bomb = b"".join(packer.compress(bytes(MEBIBYTE)) for _ in range(50)) + packer.flush()
+    # A request that has waited ten seconds for its turn is refused without being unpacked.
+    too_large, busy = b"larger than the limit", b"too many requests are waiting"
     with lone_node(tmp_path) as node:
         before = node.peak_bytes()
         said = raw_http2.request("/etcdserverpb.KV/Put", bomb, "gzip")
@@ -185,7 +187,8 @@ async def test_messages_that_grow_when_they_are_unpacked(tmp_path: Path) -> None
                 for number, one in enumerate(opened):
                     with contextlib.suppress(BlockingIOError):
                         answers[number] += one.recv(65_536)
-                return all(b"larger than the limit" in answer for answer in answers)
+                return all(too_large in answer or busy in answer for answer in answers)
 
-            await eventually(all_refused, 20, "every request is refused")
+            await eventually(all_refused, 60, "every request is refused")
+        assert any(too_large in answer for answer in answers)
         assert node.peak_bytes() < before + 100 * MEBIBYTE
