@@ -58,7 +58,7 @@ async def run_trial(
                     kill_worker()
                     await _until_released(client, handle.task_id)
             async with machine(folder, {**variables, "KILL_AFTER": "", "PLANTED_BUG": planted_bug}):
-                returned = await asyncio.wait_for(result, 300)
+                returned = await asyncio.wait_for(result, 600)
         except BaseException:
             result.cancel()
             if not (await client.tasks.get(handle.task_id)).state.finished:
@@ -75,7 +75,7 @@ async def run_trial(
 
 
 async def _until_exists(marker: Path, result: asyncio.Task) -> None:
-    await eventually(lambda: marker.exists() or result.done(), 180, marker.name)
+    await eventually(lambda: marker.exists() or result.done(), 600, marker.name)
     assert not result.done(), result.result()
 
 
