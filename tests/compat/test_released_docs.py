@@ -1,0 +1,61 @@
+"""The guides and examples of the last release pass that release's tests on this build."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.old_build import RELEASES, ROOT, why_missing
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1_800)]
+
+RELEASED = ("README.md", "deploy", "docs", "examples", "mkdocs.yml", "pyproject.toml", "tests")
+TESTS = {
+    "guides": [
+        "tests/unit/docs",
+        # These two compare the pages with the source tree, and run no snippets.
+        "--ignore=tests/unit/docs/test_generated_pages.py",
+        "--ignore=tests/unit/docs/test_links.py",
+        "tests/integration/test_docs_manual.py",
+    ],
+    "examples": [
+        "tests/unit/agentnode/test_examples.py",
+        "tests/unit/workflow/test_examples.py",
+        "tests/integration/test_examples.py",
+        "tests/integration/test_fixer_example.py",
+        "tests/integration/test_multi_cluster_example.py",
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The release's manual, examples and tests, with links to the rest of this checkout."""
+    commit = RELEASES["0.6.0"]
+    if why := why_missing(commit):
+        pytest.skip(why)
+    folder = tmp_path_factory.mktemp("docs")
+    archive = subprocess.check_output(["git", "archive", commit, *RELEASED], cwd=ROOT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+    for path in ROOT.iterdir():
+        if path.name not in (*RELEASED, ".git"):
+            (folder / path.name).symlink_to(path)
+    return folder
+
+
+@pytest.mark.parametrize("part", TESTS)
+def test_the_tests_of_the_release_pass(tree: Path, part: str) -> None:
+    options = ["-q", "--tb=short", "--show-capture=no", "-pno:cacheprovider", "-mnot long"]
+    ended = subprocess.run(
+        [sys.executable, "-m", "pytest", *options, *TESTS[part]],
+        cwd=tree,
+        env=os.environ | {"PYTHONPATH": str(tree)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert ended.returncode == 0, ended.stdout[-8_000:] + ended.stderr[-2_000:]
