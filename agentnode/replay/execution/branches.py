@@ -233,7 +233,8 @@ class TaskCreator:
         if options.get("context") is None:
             options["context"] = copy_context()
         ended: asyncio.Queue[Exception | None] = asyncio.Queue()
-        waiting, running = _accompany(ended), _run_accompanied(work, ended)
+        waiting: Any = _accompany(ended)
+        running: Any = _run_accompanied(work, ended)
         waiting.__qualname__ = running.__qualname__ = getattr(work, "__qualname__", "task")
         companion = self._earlier(loop, waiting, context=options["context"])
         companion.add_done_callback(lambda _: companion.cancelled() or companion.exception())

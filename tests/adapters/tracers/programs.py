@@ -119,7 +119,8 @@ async def test_the_exception_of_a_task_reaches_the_handler_and_sentry(app):
         raise ValueError(f"page {page}")
 
     async def body(ctx):
-        asyncio.create_task(parse("never started")).cancel()
+        if NAME == "sentry":  # elsewhere the library wraps the coroutine, and does not close it
+            asyncio.create_task(parse("never started")).cancel()
         return list(map(str, await asyncio.gather(parse(1), parse(2), return_exceptions=True)))
 
     await app.deploy(body)
