@@ -38,6 +38,11 @@ _COPY: Final = (
     " also held it, so this replay uses a copy. If the object changes later, keep it only in the"
     " context or deps"
 )
+_HELD: Final = (
+    "a tool stored a {} in the run's context or deps that a library or a thread also holds. The"
+    " state got a copy, so a change to one does not reach the other. Store its key, or make the"
+    " copy explicit with copy.deepcopy"
+)
 _QUEUE: Final = (
     "a tool changed a queue or an event in the run's context or deps, which a restart does not"
     " repeat. If the handler depends on it, use a list or a bool"
@@ -70,6 +75,8 @@ class RecordedState:
         self._groups: dict[RecordedState, _Group] = shared[_SUBJECT][1]  # those that are open
         self._lost: dict[tuple[int, str], object] = shared[_SUBJECT][2]  # see `_note_lost_clients`
         self._tools: dict[str, object] = {}  # what each call can reach, by its key
+        self._arguments: dict[str, object] = {}  # of the calls in progress
+        self._replaced: dict[int, object] = {}  # the stored objects of which the state has copies
         self._unseen: dict[str, _Group] = {}  # calls whose changes are made, but do not count yet
         self._seen: set[str] = set()  # calls whose changes count
         self._latest = ""  # the digest in the last entry
@@ -88,19 +95,28 @@ class RecordedState:
             yield
         finally:
             self._runs -= 1
+            if not self._runs:
+                self._warn_of_holders()
         if any(map(steps.owns, self._seen)):
             now = None if self in self._groups or self._unseen else self._digest()
             if (recorded := await steps.value("state", now)) and now:
                 await self._expect(recorded == now)
 
     async def step(
-        self, key: str, name: str, tool: object, call: Body, step: Callable[[Body], Any]
+        self,
+        key: str,
+        name: str,
+        tool: object,
+        arguments: object,
+        call: Body,
+        step: Callable[[Body], Any],
     ) -> Any:
         """Make a tool call with `step`, and leave the state as that call first left it."""
-        self._tools[key] = tool, self._state
+        self._tools[key], self._arguments[key] = (tool, self._state), arguments
         try:
             return await step(lambda: self._execute(key, name, call))
         finally:
+            self._arguments.pop(key, None)
             self._note_lost_clients(key)
             entry = self._entries.get(key, {})
             if "changes" in entry and key not in self._seen and adapters.is_recording(self._ctx):
@@ -254,8 +270,17 @@ class RecordedState:
             "an object such as a buffer, an array or a random generator has changed in place. Keep"
             " that state in lists, dicts, sets or dataclasses",
         )
+        replaced = snapshot.take_replaced(self._arguments)
+        if group.error is None:  # a traceback holds the variables of the tool
+            self._replaced |= replaced
         self._unseen.update(dict.fromkeys(group.results, group))
         group.written = self._write(entry)
+
+    def _warn_of_holders(self) -> None:
+        """Warn if a stored object has a holder that the search for shared objects has missed."""
+        replaced, self._replaced = self._replaced, {}
+        for one in adapters.held_elsewhere(replaced, _contents)[:1]:
+            adapters.warn_once(self._ctx, "tool holder", _HELD.format(type(one).__name__))
 
     def _write(self, entry: dict[str, Any]) -> asyncio.Future[bool]:
         self._entries.update(dict.fromkeys(entry["calls"], entry))
@@ -282,6 +307,10 @@ class RecordedState:
 
     def _digest(self) -> str:
         return adapters.data_digest(self._ctx, self._state)
+
+
+def _contents(holder: object) -> list[object]:
+    return list(adapters.parts_of(holder).items())
 
 
 def _interrupted() -> RuntimeError:

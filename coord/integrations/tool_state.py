@@ -29,11 +29,13 @@ async def call_tool(
     step: Callable[[Body], Any],
     *,
     tool: object,
+    arguments: object = None,
 ) -> Any:
     """Make a tool call with `step`. A strict run records its changes to `state`; others warn.
-    `tool` is the user's function, or else an object that refers to it."""
+    `tool` is the user's function, or else an object that refers to it. `arguments` has the decoded
+    arguments, if the framework keeps them."""
     if is_strict(steps.ctx) and state is not None:
-        return await RecordedState.of(steps, state).step(key, name, tool, call, step)
+        return await RecordedState.of(steps, state).step(key, name, tool, arguments, call, step)
     return await step(partial(_warn_of_change, steps.ctx, name, state, call))
 
 

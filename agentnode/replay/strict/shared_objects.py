@@ -73,6 +73,10 @@ class SharedObjects:
         outside = self._search(self._application.roots(), state)
         yield from ((one, False) for one in outside if id(one.value) in ids)
 
+    def ids_in(self, roots: Parts) -> set[int]:
+        """Return the IDs of the objects in plain data, or in the application's own."""
+        return {id(one.value) for one in self._search(roots, (), in_libraries=False)}
+
     def place_of(self, found: Found, is_local: bool) -> list[Any]:
         """Return a place as JSON. It has only digests, because a key may be a secret."""
         route = tuple(map(_name, found.route))

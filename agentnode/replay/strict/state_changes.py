@@ -46,6 +46,7 @@ class Snapshot:
         self.shared = shared
         self._found: dict[int, tuple[Found, bool]] = {}  # by the numbers of the new holders
         self._originals: dict[int, tuple[Any, bool]] = {}  # the same, for `apply`
+        self._new: dict[int, object] = {}  # the new holders, by their IDs
         self.has_copy = False  # `apply` has not found a shared object
         self.clients: set[tuple[str, str]] = set()  # the attributes that `changed` has left out
         todo = deque([(type(root).__name__, root)])
@@ -143,6 +144,13 @@ class Snapshot:
         outside = (new[at] for at, *_, is_local in places if not is_local)
         self._application.stored.update({id(one): one for one in outside})
 
+    def take_replaced(self, arguments: Parts) -> dict[int, object]:
+        """Return the objects that `apply` has replaced with copies, by their IDs. Leave out the
+        tools' arguments, which a framework keeps without changing them."""
+        kept = {id(one.value) for one, _ in self._found.values()} | self.shared.ids_in(arguments)
+        new, self._new = self._new, {}
+        return {key: one for key, one in new.items() if key not in kept}
+
     def _encode_parts(self, holder: Any, parts: Parts, path: str, new: dict[int, int]) -> list[Any]:
         return [
             [self._encode(one, _path(path, holder, pair[0]), new) for one in pair]
@@ -166,7 +174,7 @@ class Snapshot:
             return ["same", new[id(value)]]
         is_object = kind.__new__ is object.__new__ and self._is_holder(value)
         if (is_object or kind in (dict, list, set)) and loaded(name_of(kind)) is kind:
-            new[id(value)] = len(new)
+            new[id(value)], self._new[id(value)] = len(new), value
             return ["new", name_of(kind), self._encode_parts(value, parts_of(value), path, new)]
         try:
             return as_data(value)

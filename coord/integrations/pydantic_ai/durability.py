@@ -250,7 +250,9 @@ class _Backend(JournalCallableOperationBackend[Any]):
                 tool = tool_ctx.tool_name or name
                 # The key ends with the tool, unless a dynamic toolset creates it during the call.
                 code = getattr(cache_key[-1], "call_func", None) or tool_ctx.agent
-                record = await call_tool(steps, key, tool, tool_ctx.deps, body, step, tool=code)
+                record = await call_tool(
+                    steps, key, tool, tool_ctx.deps, body, step, tool=code, arguments=cache_key
+                )
         except Exception as error:
             if executed or (restored := errors.restored(error)) is error:
                 raise

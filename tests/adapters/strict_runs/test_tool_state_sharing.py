@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import functools
+import mimetypes
 import random
 from collections import UserDict, deque
 from contextvars import ContextVar
@@ -121,7 +122,10 @@ async def generated(run, seed):
 
 
 async def compare(program, cluster):
-    assert await result_of(cluster, program) == repr(await program())
+    with capture_logs() as logs:
+        assert await result_of(cluster, program) == repr(await program())
+    assert "also holds" not in str(logs)
+    return logs
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -225,6 +229,28 @@ async def test_an_argument_that_the_framework_holds_may_change(cluster):
     await compare(program, cluster)
 
 
+@both
+@pytest.mark.parametrize(
+    ("store", "warns"),
+    [
+        (lambda one: one, True),
+        (lambda one: [(Box([one]),)], True),
+        (copy.deepcopy, False),
+        (lambda one: [(Order(notes=[dict(one)]),), Box()], False),
+    ],
+    ids=["itself", "nested", "remedy", "new objects"],
+)
+async def test_an_object_that_a_library_holds_gets_a_warning(cluster, run, store, warns):
+    async def keep(state, _):
+        state.append(store(mimetypes.encodings_map))
+        return state[-1]
+
+    with capture_logs() as logs:
+        await result_of(cluster, lambda: run("x y|z", [], keep))
+    assert ("a dict in the run's context or deps that a library" in str(logs)) == warns
+    assert ("also holds" in str(logs)) == warns
+
+
 def program_with_global(store=lambda one: one):
     async def find(state, _):
         state.extend([store(TABLE["row"]), CURRENT.get()])
@@ -318,6 +344,5 @@ async def test_a_client_in_a_dict_gets_a_warning(cluster):
     async def tool(state, _):
         state["client"] = asyncio.Lock()
 
-    with capture_logs() as logs:
-        await compare(lambda: openai("x", {"client": None}, tool), cluster)
+    logs = await compare(lambda: openai("x", {"client": None}, tool), cluster)
     assert "a client or a secret" in str(logs)
