@@ -193,6 +193,7 @@ class DurableCall:
 
     def _end(self, visit: Visit | None) -> None:
         self._turn.finish()
+        self._pending = None  # it refers back to this call
         if self._files is not None:
             self._files.end()
         self._run.end(self._call, self._origin, visit)

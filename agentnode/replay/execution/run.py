@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
@@ -131,7 +132,7 @@ class Run:
 
     @cached_property
     def waits(self) -> Waits:
-        waits = Waits(self.held, self.services, self.journal, self.history, self)
+        waits = Waits(self.held, self.services, self.journal, self.history, weakref.proxy(self))
         if self.in_threads:
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits

@@ -5,16 +5,21 @@ import asyncio
 import gc
 import weakref
 
+import pytest
+
 from agentnode import Agent, Context
 from coord.testing import LocalCluster
 
 
-async def test_a_completed_attempt_needs_no_garbage_collection():
-    agent, attempts = Agent(), []
+@pytest.mark.parametrize(("strict", "waits"), [(False, False), (True, False), (True, True)])
+async def test_a_completed_attempt_needs_no_garbage_collection(strict, waits):
+    agent, attempts = Agent(strict=strict), []
 
     @agent.task()
     async def count(ctx: Context) -> int:
         attempts.append([*map(weakref.ref, (ctx, ctx._held, ctx._run, ctx._run.branches))])
+        if waits:
+            await ctx.sleep(10_000)
         return await ctx.step(asyncio.sleep, 1, 7)
 
     async with LocalCluster() as cluster:
@@ -25,6 +30,7 @@ async def test_a_completed_attempt_needs_no_garbage_collection():
                 assert await (await count.submit()).result() == 7
             await cluster.advance(seconds=60)
             # The client's own asyncio tasks keep the contexts of the first and the last attempt.
-            assert [part() for part in attempts[1]] == [None] * 4
+            middle = attempts[2:4] if waits else attempts[1:2]
+            assert {part() for attempt in middle for part in attempt} == {None}
         finally:
             gc.enable()

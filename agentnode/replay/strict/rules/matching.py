@@ -7,6 +7,7 @@ import functools
 import sys
 import threading
 import time
+import weakref
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NoReturn
@@ -68,6 +69,7 @@ class StrictRules(Rules):
     checks: StrictChecks
 
     def __init__(self, run: Run, source: str, handler: object) -> None:
+        run = weakref.proxy(run)  # collecting the cycles of finished runs would stall a busy worker
         self._run, self.source, self.application = run, str(source), Application(handler)
         self.branches = branches = NumberedBranches(run.held.claim.task_id)
         self.history = history = History(is_exact=True)
@@ -106,6 +108,7 @@ class StrictRules(Rules):
             await pause_loading(entries)
 
     def free(self) -> None:
+        self._threads.has_ended = True
         self._answers.clear()
         self._sharing.clear()
         self._identities.free()

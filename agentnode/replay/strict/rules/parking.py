@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import random
+import weakref
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -42,7 +43,7 @@ class StrictParking(Parking):
 
     def __init__(self, run: Run, branches: NumberedBranches, past: Past, answers: Answers) -> None:
         self._run, self._answers = run, answers
-        self.gate = Gate(run, branches, past, self)
+        self.gate = Gate(run, branches, past, weakref.proxy(self))
         self.revocations = Revocations((), "")
         self.change: Change | None = None
         self._stalled: Record | None = None

@@ -31,6 +31,7 @@ class ThreadChecks:
     ) -> None:
         self._run, self._application = run, application
         self._parking, self._checks = parking, checks
+        self.has_ended = False  # the thread may now belong to another run, and this one be freed
         self._timed_out_at = ""  # the site of a wait that has expired
         self._holders: dict[object, int] = {}  # the first thread that made a call under each lock
 
@@ -38,7 +39,9 @@ class ThreadChecks:
         watch_timeouts(self._on_timeout)
 
     def _on_timeout(self, module: str, site: str) -> None:
-        if not self._run.is_recording or current_step() is not None or not self._is_own(module):
+        if self.has_ended or not self._run.is_recording:
+            return
+        if current_step() is not None or not self._is_own(module):
             return
         self._timed_out_at = site
         if self._run.branches.has_other_threads:
