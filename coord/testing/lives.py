@@ -105,9 +105,10 @@ def _turns(work: Coroutine[Any, Any, Any], life: Life) -> Generator[Any, Any, An
             waits_for = turn()
         except StopIteration as end:
             return end.value
+        finally:
+            turn = partial(work.send, None)  # a thrown error and this frame would form a cycle
         try:
             yield waits_for
-            turn = partial(work.send, None)
         except BaseException as error:
             turn = partial(work.throw, error)
 
