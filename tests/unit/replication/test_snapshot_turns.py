@@ -9,6 +9,7 @@ from coord.replication.raft.health import StoreState
 from coord.replication.raft.snapshots import exchange, turns
 from coord.replication.settings import MEBIBYTE, ReplicaSettings
 from tests.support.raft_cluster import RaftCluster
+from tests.support.raft_node import RaftNode
 
 ENTRIES = 20
 
@@ -66,6 +67,12 @@ def test_one_node_at_a_time(size):
             cluster.finish(*taking)
         assert sorted(order) == list(cluster.nodes)
         cluster.write(*[b"x"] * ENTRIES)
+
+
+def test_the_first_snapshot_of_a_long_log_waits_too(monkeypatch):
+    monkeypatch.setattr(RaftNode, "take_snapshot", lambda _: None)
+    monkeypatch.setattr(exchange, "LOG_PER_STATE", 1)
+    assert Cluster().run(3) == ["n1"]
 
 
 def test_a_small_state_needs_no_turn():

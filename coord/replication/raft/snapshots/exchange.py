@@ -31,6 +31,7 @@ FEWEST_ENTRIES = 10_000  # between two snapshots, however small the state
 REPLAY_COST = 4  # applying a byte of the log takes at least as long as writing this many of state
 CATCHING_UP_ENTRIES = 1_000  # with more to apply, a node is catching up
 SMALL_STATE_BYTES = 1 << 20  # written too quickly to wait for a turn
+LOG_PER_STATE = 16  # the assumed ratio of their sizes, before the first snapshot
 OVERDUE = 1.5  # times `snapshot_bytes`: with that much new log, a node stops waiting for its turn
 RETRY_S = 1.0  # after the first failed attempt; doubled after each further one
 MAX_RETRY_S = 300.0
@@ -104,10 +105,10 @@ class SnapshotExchange:
         now = self._ports.now()
         is_free = self._is_free(now)
         is_wanted = is_free and self._is_wanted()
-        is_large = self._taker.bytes_taken >= SMALL_STATE_BYTES
-        is_asking = (is_wanted and is_large) or (
-            self.is_taking and (is_large or self._turns.is_asking)
-        )
+        estimate = self._taker.bytes_taken or self._log.size_bytes // LOG_PER_STATE
+        is_large = estimate >= SMALL_STATE_BYTES
+        keeps_turn = self.is_taking and (is_large or self._turns.is_asking)
+        is_asking = keeps_turn or (is_wanted and is_large)
         self._turns.tick(now, is_asking=is_asking, leads=leading is not None)
         if not is_free:
             return
