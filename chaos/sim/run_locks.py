@@ -18,12 +18,13 @@ from typing import Any, Final
 
 from chaos.sim.controls import ControlChecks
 from chaos.sim.stopping import StopChecks
+from coord.common.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Applied, Batch
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
-from coord.core.locks.blocks import LOCK_SIGNAL, BlockId, block_in, number_in
+from coord.core.locks.blocks import BlockId, block_in
 from coord.core.locks.commands import ReleaseLock
 from coord.core.locks.state import PLAIN, Lock, Waiter, kind_of
 from coord.core.machine import Machine

@@ -8,13 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from coord.common.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.base.names import Name
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR
 from coord.core.explain.blockers import sees
-from coord.core.locks.blocks import LOCK_SIGNAL, Block, Stage, block_in, number_in
+from coord.core.locks.blocks import Block, Stage, block_in
 from coord.core.locks.of_runs import held_by_block, is_held_back, waiter_of
 from coord.core.locks.state import Waiter, share_count, shares_of, waiter_count
 from coord.core.scheduling.blockers import Blocker

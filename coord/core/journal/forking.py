@@ -8,6 +8,7 @@ from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
+from coord.common.journal_blocks import first_cleanup, first_open_block
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
@@ -28,7 +29,6 @@ from coord.core.blobs.attaching import (
 from coord.core.blobs.store import FILE_US, FILES_LEVEL
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.approvals import requests_of
-from coord.core.journal.lock_entries import first_open_block
 from coord.core.journal.open_calls import OpenCalls, open_calls
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import (
@@ -65,7 +65,6 @@ _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 _FORK_POINT_LEVEL: Final = 9
 _EFFECT_FILES_KEY: Final = "about effect files"  # begins the entry with the files of an effect
-_CLEANUP_KEYS: Final = ("$cleanup ", "child $cleanup.")  # how the SDKs begin a registration
 _CHILDREN_LOOKED_AT: Final = 10_000  # a journal cannot record more calls
 _TEXTS: Final = {
     "after": "its journal has only {0} entries",
@@ -206,10 +205,8 @@ def _check_locks(source: Task, copied: list[Entry]) -> Rejected | None:
 
 
 def _check_cleanups(ctx: Context, source: Task, copied: list[Entry]) -> Rejected | None:
-    for before, entry in enumerate(copied if ctx.level >= CONTROLS_LEVEL else ()):
-        if entry.key.startswith(_CLEANUP_KEYS):
-            return _refusal(source, "cleanup", str(before))
-    return None
+    registration = first_cleanup(copied) if ctx.level >= CONTROLS_LEVEL else 0
+    return _refusal(source, "cleanup", str(registration - 1)) if registration else None
 
 
 def _check_calls(

@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.journal_blocks import block_begun_by
 from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
@@ -30,7 +31,6 @@ from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.request import Done
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.domain import CommandSpec, Trim, under_way
-from coord.core.journal.lock_entries import block_begun_by
 from coord.core.journal.queries import journal_of, unsealing_us
 from coord.core.journal.state import (
     ENTRY_US,

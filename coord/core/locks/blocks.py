@@ -19,9 +19,6 @@ RUN_LOCKS_LEVEL: Final = 11
 STOPPING_LEVEL: Final = 12
 SURVIVING_LEVEL: Final = 12
 PROVISIONAL_LEVEL: Final = 12
-LOCK_SIGNAL: Final = "$lock:"
-"""Followed by the number of a block, this signal says how its wait has ended. The entry of the
-block's request has the same name in its `signal` field."""
 
 BlockId = tuple[int, int]
 """The serial of the task, and the revision of the block's request."""
@@ -85,12 +82,6 @@ def block_in(holder: str) -> BlockId:
     """Undo `holder_of`."""
     serial, _, number = holder[1:].partition("/")
     return int(serial), int(number)
-
-
-def number_in(signal: str) -> int:
-    """Return the number of the block that a signal is about, or 0."""
-    number = signal.removeprefix(LOCK_SIGNAL) if signal.startswith(LOCK_SIGNAL) else ""
-    return int(number) if number.isascii() and number.isdigit() else 0
 
 
 class Blocks:

@@ -9,6 +9,7 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
+from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.common.pointers import is_pointer
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
@@ -25,7 +26,6 @@ from coord.core.journal.state import (
     add_entry,
     remove_journal,
 )
-from coord.core.locks.blocks import LOCK_SIGNAL
 from coord.core.mailboxes.identity import origin_of_restart, state_detail
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts.reservations import end_attempt

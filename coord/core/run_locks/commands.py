@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sized
 from dataclasses import field
 from typing import Final
 
+from coord.common.journal_blocks import LOCK_SIGNAL, exit_detail
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_duration, check_range, invalid, validate_name
@@ -24,10 +25,9 @@ from coord.core.journal.calls import (
     settle_call,
     validate_call,
 )
-from coord.core.journal.lock_entries import exit_detail
 from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import ENTRY_US
-from coord.core.locks.blocks import LOCK_SIGNAL, SURVIVING_LEVEL, Block, Stage
+from coord.core.locks.blocks import SURVIVING_LEVEL, Block, Stage
 from coord.core.locks.of_runs import contender_of, end_block, is_free
 from coord.core.locks.state import waiter_count
 from coord.core.locks.transitions import enter_queue, grant, settle_lock

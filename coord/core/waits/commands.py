@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.journal_blocks import number_in
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
@@ -46,7 +47,7 @@ from coord.core.journal.state import (
     check_room,
     set_outcome,
 )
-from coord.core.locks.blocks import RUN_LOCKS_LEVEL, number_in
+from coord.core.locks.blocks import RUN_LOCKS_LEVEL
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.reservations import refund_rates

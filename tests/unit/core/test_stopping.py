@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.core.auth.records import Binding
 from coord.core.auth.users import Bootstrap, PutUser
 from coord.core.base.access import INTERNAL, Principal
@@ -17,7 +18,7 @@ from coord.core.erasure.commands import Erase
 from coord.core.explain.task import explain_task
 from coord.core.journal.calls import JournalCall
 from coord.core.journal.resolving import ResolveTask
-from coord.core.locks.blocks import LOCK_SIGNAL, block_in
+from coord.core.locks.blocks import block_in
 from coord.core.locks.commands import ReleaseLock
 from coord.core.locks.queries import get_lock
 from coord.core.machine import Machine

@@ -56,6 +56,18 @@ def has_commitments(change: RunChange) -> bool:
     return bool(change.passes or change.signals or any(one.signal for one in change.discards))
 
 
+async def check_workflow(workflows: Workflows, task: Task, timeout_ms: Duration | None) -> None:
+    """Refuse a task whose workflow has ended for good, before anything is discarded."""
+    if not task.workflow_id:
+        return
+    flow = await workflows.get(task.workflow_id, without_nodes=True, timeout_ms=timeout_ms)
+    if flow.state is WorkflowState.COMPLETED or (
+        flow.state is WorkflowState.CANCELLED and not flow.parent_id
+    ):
+        why = f"its workflow is {flow.state}. Use `coord workflow fork {flow.workflow_id}`"
+        raise _refusal(task.task_id, "workflow", why)
+
+
 class StepRetry:
     """The retry of a task from one of its steps."""
 
@@ -103,7 +115,7 @@ class StepRetry:
         elif start.task_id != task_id:
             text = f"from_entry is a preview of task {start.task_id}, not of {task_id}"
             raise InvalidArgumentError(text, "INVALID_ARGUMENT")
-        await self._check_workflow(await self._get(task_id))
+        await check_workflow(Workflows(self._core), await self._get(task_id), self._timeout_ms)
         await write(
             self._core,
             RESOLVE,
@@ -127,19 +139,6 @@ class StepRetry:
                 " task or workflow of its run, without naming an entry."
             )
             raise
-
-    async def _check_workflow(self, task: Task) -> None:
-        """Refuse a task whose workflow has ended for good, before anything is discarded."""
-        if not task.workflow_id:
-            return
-        flow = await Workflows(self._core).get(
-            task.workflow_id, without_nodes=True, timeout_ms=self._timeout_ms
-        )
-        if flow.state is WorkflowState.COMPLETED or (
-            flow.state is WorkflowState.CANCELLED and not flow.parent_id
-        ):
-            why = f"its workflow is {flow.state}. Use `coord workflow fork {flow.workflow_id}`"
-            raise _refusal(task.task_id, "workflow", why)
 
     async def _retry_callers(self, task: Task) -> None:
         """Retry the failed workflows and dead parents above a task, from the inside out, so that

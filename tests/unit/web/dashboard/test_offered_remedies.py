@@ -2,11 +2,18 @@
 
 import asyncio
 import re
+from contextlib import suppress
 
 import pytest
 
 from agentnode import Agent, Context, Retry
-from coord.client import CoordError, DeadlineError, TaskFailedError
+from coord.client import (
+    CoordError,
+    DeadlineError,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    TaskFailedError,
+)
 from tests.support.dashboard import dashboard
 from tests.support.pages import Shell
 
@@ -196,3 +203,88 @@ async def test_a_stopping_run_names_the_step_that_it_waits_for():
         assert "(step 'upload' is still running)" in await coord(d, f"explain {task}")
         await d.cluster.advance(100)
         assert (await d.cluster.client.tasks.explain(task)).reasons == ("FINISHED", "LOCK_LOST")
+
+
+async def offering(d, task, label, steps):
+    """Return the steps on whose pages a button appears."""
+    return [one for one in steps if label in (await d.get("task", id=task, step=one)).text]
+
+
+async def test_a_fork_is_offered_outside_lock_blocks_and_before_a_cleanup():
+    @Agent().task()
+    async def tidy() -> None:
+        pass
+
+    async def body(ctx):
+        await ctx.step(str, "before")
+        async with ctx.lock("repo"):
+            async with ctx.lock("branch"):
+                await ctx.step(str, "in both")
+            await ctx.step(str, "in one")
+        await ctx.step(str, "after")
+        await ctx.on_exit(tidy)
+        await ctx.step(str, "with a cleanup")
+        await ctx.wait("go")
+
+    async with dashboard() as d:
+        task, client, working = (await start(d, serve(d, body))).task_id, d.cluster.client, []
+        steps = [one.number for one in await client.journal.read(task) if one.key.startswith("str")]
+        for step in steps:
+            with suppress(InvalidArgumentError):
+                await client.tasks.fork(task, after=step)
+                working.append(step)
+        assert working == [steps[0], steps[-2]]
+        assert await offering(d, task, "Fork after this step", steps) == working
+
+
+async def test_a_retry_is_offered_only_after_the_checkpoint():
+    agent = Agent()
+
+    @agent.task(retry=Retry(1))
+    async def job(ctx: Context) -> None:
+        await ctx.step(str, "before")
+        ctx.save_checkpoint(1)
+        await ctx.step(str, "after")
+        charge()
+
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        task, client = (await start(d, job)).task_id, d.cluster.client
+        steps = [one.number for one in await client.journal.read(task) if one.key.startswith("str")]
+        with pytest.raises(FailedPreconditionError, match="precedes the checkpoint"):
+            await client.tasks.retry(task, from_entry=steps[0])
+        assert await offering(d, task, "Retry from this step", steps) == [steps[1]]
+        await client.tasks.retry(task, from_entry=steps[1])
+
+
+@pytest.mark.parametrize("state", ["failed", "cancelled", "completed"])
+async def test_a_retry_is_offered_only_if_the_workflow_can_resume(state):
+    agent = Agent(strict=True)
+
+    @agent.task(retry=Retry(1))
+    async def job(ctx: Context, item: str) -> None:
+        await ctx.step(str, item)
+        if item == "tea":
+            await ctx.sleep(5_000)
+            charge()
+
+    @agent.workflow()
+    def order(items: list[str]):
+        return job.map(items, tolerate=0.5 if state == "completed" else 0)
+
+    async with dashboard() as d:
+        d.cluster.work(agent)
+        flow, tasks = await order.start(["tea", "rum"]), d.cluster.client.tasks
+        await d.cluster.advance(1)
+        [task] = [one.task_id for one in await tasks.list() if not one.finished]
+        if state == "cancelled":
+            await flow.cancel()
+        await d.cluster.advance(10)
+        offered = await offering(d, task, "Retry from this step", [1])
+        retry = tasks.retry(task, from_entry=await tasks.preview_retry(task, 1))
+        if state == "failed":
+            await retry
+        else:
+            with pytest.raises(FailedPreconditionError, match=f"its workflow is {state}"):
+                await retry
+        assert bool(offered) == (state == "failed")
