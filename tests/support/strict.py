@@ -57,8 +57,8 @@ class App:
         self.cluster, self.tasks = cluster, cluster.client.tasks
         self.task = self.workers = None
 
-    def build(self, body, *settings, attempts=3, strict=True):
-        self.agent = agent = Agent(strict=strict)
+    def build(self, body, *settings, attempts=3, strict=True, **options):
+        self.agent = agent = Agent(strict=strict, **options)
 
         async def in_coroutine(ctx: Context):
             return await body(ctx, *settings)

@@ -50,7 +50,9 @@ _NOT_RETRIED: Final = (
 )
 _OUTPUT_STAYS: Final = (
     "a step inside ctx.once is retried after it has emitted output, so readers would get those"
-    " chunks twice. Make the step outside the effect"
+    " chunks twice. Make the step outside the effect. A strict run stops in the middle of the"
+    " effect, so check what it has done. If it may run again, also pass repeatable=True, retry the"
+    " task, and use `coord task resolve --keep` each time it parks"
 )
 
 

@@ -21,7 +21,8 @@ from agentnode.replay.journal.store import Journal
 
 SKIPPED_EFFECT: Final = (
     "contributes to a cached result, and a cache hit skips it. If every task must perform it,"
-    " remove cache_ms or move the effect to an uncached caller"
+    " remove cache_ms or move the effect to an uncached caller. A retry keeps the old cache_ms, so"
+    " removing it helps only new runs"
 )
 
 

@@ -112,7 +112,7 @@ class Answering:
         if self._ctx.labels.get(CHAT_LABEL) != self._name:
             raise PermanentError(
                 f"a turn needs the label {CHAT_LABEL}={self._name}: submit it through its function,"
-                " or by name once a worker has declared the task"
+                " or by name once a worker has declared the task, and do not set that label"
             )
         check_id("conversation", self._name)
         conversation = await self._view()

@@ -76,7 +76,8 @@ class Turn:
         if not isinstance(text, str) or not text.strip() or len(text) > MAX_TEXT_CHARS:
             raise PermanentError(
                 f"the function of turn.summarize must return 1 to {MAX_TEXT_CHARS:,} characters of"
-                " text"
+                " text. This turn has recorded its result, so fix it and use"
+                " `coord task retry --from STEP` with that function's step"
             )
         await self._store_summary(text, through := old[-1].task_id)
         return replace(self, _earlier=[summary_turn(text, through), *self._earlier[len(old) :]])

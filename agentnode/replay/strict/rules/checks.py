@@ -37,6 +37,11 @@ _CHAT: Final = (
 )
 _CHATS_LEVEL: Final = 12  # from which the cluster keeps such a run from older workers
 _CHECKPOINT: Final = "a checkpoint"
+_EFFECT_HAPPENED: Final = (
+    ". The effect has happened, so the corrected handler must also accept its old result. To"
+    " continue this run, change the handler's file or the agent's version, retry the task, and"
+    " use `coord task resolve --keep` each time it parks"
+)
 RUN_AGAIN: Final = (
     ". The corrected code may not match the calls that this run has recorded, so use"
     " `coord task retry --from STEP` with the first of those steps, which runs them again"
@@ -101,17 +106,19 @@ class StrictChecks(Checks):
             if self._run.held.claim.feature_level < _CHATS_LEVEL:
                 return ()
             return [Aside.CHATS.item(slot, json.dumps([what, None, reason]).encode())]
+        wrapper = "an effect" if call.kind is Kind.EFFECT else "a step"
         text = (
             f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
             " the new value and apply it in the handler. If a library makes the change, call it"
-            " from a step of your own that gives it a copy.deepcopy of the value. Keep state that"
-            " does not belong to the run, or that other runs change, in a global variable, and"
+            f" from {wrapper} of your own that gives it a copy.deepcopy of the value. Keep state"
+            " that does not belong to the run, or that other runs change, in a global variable, and"
             " reach it from a module-level function instead of passing or binding it"
         )
         if self._run.branches.has_other_threads:
             text += ". If another thread has changed it meanwhile, give the call a copy"
         if call.kind is not Kind.EFFECT:
             self.reject(text, self._site_of(call))
+        text += _EFFECT_HAPPENED
         with contextlib.suppress(ReplayError):
             self.reject(text, self._site_of(call))
         reason = f"{call} changed its data when it ran. --keep continues without that change"

@@ -191,7 +191,9 @@ class _User(Audience):
                 }
         if question.get("response_schema", {"type": "boolean"}).get("type") != "boolean":
             raise PermanentError(
-                "a chat answers an interrupt with True or False: remove its response_schema"
+                "a chat answers an interrupt with True or False: remove its response_schema. This"
+                " turn has recorded the interrupt, so then use `coord task retry --from STEP` with"
+                " the step begin_graph, which runs the graph again"
             )
         return await rejection(ctx, "interrupt", question["value"], timeout_ms) is None
 

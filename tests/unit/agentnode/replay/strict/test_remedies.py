@@ -12,7 +12,8 @@ from types import SimpleNamespace
 import pydantic
 import pytest
 
-from agentnode import current_context
+from agentnode import Agent, Context, Retry, current_context
+from coord.client import OutputChunk
 from tests.support.strict import act, slowly, world
 
 REMEDIES = []
@@ -238,3 +239,110 @@ async def test_a_lambda_continues_with_a_key_or_a_name(app, has_key):
     assert 'key="fetch"), or pass a named function' in await app.parked()
     await app.deploy(work, *(lambda: "ok", "fetch") if has_key else (named, None))
     assert await app.result() == "ok"
+
+
+@pytest.mark.parametrize(
+    "remedy", ["Return the new value", "an effect of your own that gives it a copy"]
+)
+async def test_an_effect_that_changed_its_argument_is_not_repeated(app, remedy):
+    def send(items):
+        items.append(act("send"))
+
+    async def mistaken(ctx):
+        await ctx.once(send, items := [], key="send")
+        return items
+
+    def returning(items):
+        return [*items, act("send")]
+
+    def copying(items):
+        send(items := copy.deepcopy(items))
+        return items
+
+    async def corrected(ctx):
+        items = await ctx.once(copying if "copy" in remedy else returning, [], key="send")
+        return items or "old result"
+
+    await app.deploy(mistaken)
+    for advice in remedy, "accept its old result", "agent's version", "resolve --keep":
+        assert advice in await app.error()
+    await app.deploy(corrected, version="2")
+    await app.retry()
+    for reason in "effect 'send' has", "changed its data when it ran":
+        assert reason in await app.parked()
+        await app.resolve(keep=True)
+    assert (await app.result(), world.ledger) == ("old result", ["send"])
+    assert await (await app.work.submit()).result() == ["send"]
+
+
+@pytest.mark.parametrize("remedy", ["remove cache_ms", "move the effect to an uncached caller"])
+async def test_an_effect_leaves_the_cache(app, remedy):
+    def deploy(*, is_cached, is_moved):
+        agent = Agent(strict=True)
+
+        @agent.task(cache_ms=10**9 * is_cached)
+        async def quote(ctx: Context) -> str:
+            if not is_moved:
+                await ctx.once(act, "bill", key="bill")
+            return "ok"
+
+        @agent.task(retry=Retry(1))
+        async def order(ctx: Context) -> str:
+            result = await ctx.call(quote)
+            if is_moved:
+                await ctx.once(act, "bill", key="bill")
+            return result
+
+        return order, app.cluster.work(agent)
+
+    order, workers = deploy(is_cached=True, is_moved=False)
+    app.task = await order.submit()
+    await app.cluster.advance(60)
+    assert remedy in await app.error()
+    await workers.stop()
+    is_moved = remedy.startswith("move")
+    order, _ = deploy(is_cached=is_moved, is_moved=is_moved)
+    await app.retry()
+    if is_moved:
+        assert await app.result() == "ok"
+    else:
+        assert "removing it helps only new runs" in await app.error()
+    for _ in range(2):
+        assert await (await order.submit()).result() == "ok"
+    assert world.ledger == ["bill"] * (3 if is_moved else 2)
+
+
+async def test_a_step_with_retried_output_leaves_its_effect(app):
+    agent, fixed = Agent(strict=True), False
+
+    async def draft() -> str:
+        current_context().emit("chunk")
+        return act("draft")
+
+    async def retried_draft() -> str:
+        with current_context().retrying(Retry(3)):
+            return await current_context().step(draft)
+
+    async def send(text: str) -> str:
+        return act("send", text or await retried_draft())
+
+    @agent.task(durable_output=True)
+    async def work(ctx: Context) -> str:
+        text = await retried_draft() if fixed else ""
+        return await ctx.once(send, text, key="send", repeatable=fixed)
+
+    world.outages["draft"] = 2
+    app.cluster.work(agent)
+    app.task = await work.submit()
+    await app.cluster.advance(60)
+    for advice in "Make the step outside the effect", "repeatable=True", "resolve --keep":
+        assert advice in await app.error()
+    fixed = True
+    await app.retry()
+    for reason in "step 'draft' is new", "effect 'send' has another value":
+        assert reason in await app.parked()
+        await app.resolve(keep=True)
+    assert await app.result() == "send draft"
+    assert world.ledger == ["draft", "send draft"]
+    output = [one.value async for one in app.task.stream() if isinstance(one, OutputChunk)]
+    assert output == ["chunk"]
