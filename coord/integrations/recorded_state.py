@@ -39,9 +39,9 @@ _COPY: Final = (
     " context or deps"
 )
 _HELD: Final = (
-    "a tool stored a {} in the run's context or deps that a library or a thread also holds. The"
-    " state got a copy, so a change to one does not reach the other. Store its key, or make the"
-    " copy explicit with copy.deepcopy"
+    "a tool stored a {} in the run's context or deps that a library, a thread or a traceback also"
+    " holds. The state got a copy, so a change to one does not reach the other. Store its key, or"
+    " make the copy explicit with copy.deepcopy"
 )
 _QUEUE: Final = (
     "a tool changed a queue or an event in the run's context or deps, which a restart does not"
@@ -270,9 +270,7 @@ class RecordedState:
             "an object such as a buffer, an array or a random generator has changed in place. Keep"
             " that state in lists, dicts, sets or dataclasses",
         )
-        replaced = snapshot.take_replaced(self._arguments)
-        if group.error is None:  # a traceback holds the variables of the tool
-            self._replaced |= replaced
+        self._replaced |= snapshot.take_replaced(self._arguments)
         self._unseen.update(dict.fromkeys(group.results, group))
         group.written = self._write(entry)
 

@@ -251,6 +251,20 @@ async def test_an_object_that_a_library_holds_gets_a_warning(cluster, run, store
     assert ("also holds" in str(logs)) == warns
 
 
+async def test_a_tool_that_raises_gets_that_warning_too(cluster):
+    async def keep(state, _):
+        state.append(mimetypes.encodings_map)
+        raise ConnectionError
+
+    async def program():
+        with pytest.raises(ConnectionError):
+            await pydantic("x", [], keep)
+
+    with capture_logs() as logs:
+        await result_of(cluster, program)
+    assert "also holds" in str(logs)
+
+
 def program_with_global(store=lambda one: one):
     async def find(state, _):
         state.extend([store(TABLE["row"]), CURRENT.get()])
