@@ -33,8 +33,7 @@ def weight_of(row: Any) -> int:
     to four bytes."""
     weight = _VALUE_BYTES * len(row)
     for value in row:
-        kind = type(value)
-        if kind is int:
+        if not value or (kind := type(value)) is int:
             continue
         if kind is str or kind is bytes:
             weight += len(value)

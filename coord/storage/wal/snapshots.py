@@ -95,10 +95,10 @@ class SnapshotWriter:
         self._file = _NewFile(fs, path, TEMPORARY_SUFFIX)
         self._file.write(header)
 
-    def write(self, chunk: bytes) -> None:
-        """Add a chunk. `read_chunks` returns it as a single chunk again."""
-        self._file.write(self._encoder.frame(chunk))
-        self._file.write(chunk)
+    def write(self, *chunks: bytes) -> None:
+        """Add chunks with one write. `read_chunks` returns them separately again."""
+        frame = self._encoder.frame
+        self._file.write(b"".join([part for chunk in chunks for part in (frame(chunk), chunk)]))
 
     def commit(self) -> None:
         """Make the snapshot durable and the latest one, in one step."""

@@ -37,7 +37,8 @@ from coord.storage.wal import (
     is_failed_sync,
 )
 
-MAX_CHUNKS_WAITING = 4
+MAX_WRITES_WAITING = 4
+WRITE_BYTES = 256 * 1024  # a job for the worker's thread costs as much as encoding a small chunk
 KEEP_SNAPSHOTS = 2
 
 
@@ -72,6 +73,8 @@ class SnapshotTaker:
         self._meta: SnapshotMeta | None = None
         self._writer: SnapshotWriter | None = None
         self._waiting = 0
+        self._unwritten: list[bytes] = []
+        self._submitted_bytes = 0
         self.bytes_taken = 0  # size of the state in the present or last snapshot
 
     @property
@@ -81,13 +84,13 @@ class SnapshotTaker:
     def begin(self, meta: SnapshotMeta, source: SnapshotSource) -> None:
         """Take the snapshot that `source` yields. Not allowed while busy."""
         self._meta, self._source, self._writer, self._waiting = meta, source, None, 0
-        self.bytes_taken = 0
+        self.bytes_taken = self._submitted_bytes = 0
         self._submit(meta, lambda store: self._open(store, meta))
 
     def step(self) -> bool:
         """Read one slice of the state. Return False if there is nothing to do for now."""
         source, meta = self._source, self._meta
-        if source is None or meta is None or self._waiting >= MAX_CHUNKS_WAITING:
+        if source is None or meta is None or self._waiting >= MAX_WRITES_WAITING:
             return False
         try:
             chunk = source.next_chunk()
@@ -97,17 +100,26 @@ class SnapshotTaker:
         if chunk is None:
             source.close()
             self._source = None
+            self._flush(meta)
             self._sync_values(lambda error: self._synced(meta, error))
             return False
         self.bytes_taken += len(chunk)
-        self._submit(meta, lambda _: self._write(chunk))
+        self._unwritten.append(chunk)
+        if self.bytes_taken - self._submitted_bytes >= WRITE_BYTES:
+            self._flush(meta)
         return True
+
+    def _flush(self, meta: SnapshotMeta) -> None:
+        chunks, self._unwritten = self._unwritten, []
+        self._submitted_bytes = self.bytes_taken
+        self._submit(meta, lambda _: self._write(chunks))
 
     def cancel(self) -> None:
         """Give up the snapshot that is being written."""
         if self._source is not None:
             self._source.close()
         self._source = self._meta = None
+        self._unwritten = []
         writer, self._writer = self._writer, None
         if writer is not None:
             self._worker.run(lambda _: writer.abort(), lambda _: None)
@@ -117,9 +129,9 @@ class SnapshotTaker:
     def _open(self, store: SnapshotStore, meta: SnapshotMeta) -> None:
         self._writer = store.begin(meta)
 
-    def _write(self, chunk: bytes) -> None:
+    def _write(self, chunks: list[bytes]) -> None:
         if self._writer is not None:
-            self._writer.write(chunk)
+            self._writer.write(*chunks)
 
     def _commit(self, store: SnapshotStore) -> bool:
         if self._writer is None:
