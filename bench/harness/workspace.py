@@ -213,6 +213,13 @@ def family_pids(pids: Sequence[int]) -> list[int]:
     return [process.pid for process in _family(pids)]
 
 
+def stolen_seconds(stat: Path = Path("/proc/stat")) -> float:
+    """Return for how long the hypervisor has kept an average core from running, since boot."""
+    rows = [line.split() for line in stat.read_text(encoding="ascii").splitlines()]
+    total, *cores = [row for row in rows if row[0].startswith("cpu")]
+    return int(total[8]) / os.sysconf("SC_CLK_TCK") / len(cores)
+
+
 def written_bytes(pids: Sequence[int]) -> int:
     """Return the bytes that these processes and their descendants have sent to disks so far."""
     total = 0

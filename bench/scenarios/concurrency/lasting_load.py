@@ -16,6 +16,7 @@ from bench.harness.workspace import (
     family_pids,
     need_disk,
     need_memory,
+    stolen_seconds,
     written_bytes,
 )
 from bench.scenarios.agent_run import agent_job
@@ -37,6 +38,7 @@ class _Usage:
 
     cpu_s: dict[int, float]
     written_bytes: int
+    stolen_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +105,8 @@ class Deployment:
         roles["total"] = everyone
 
         def usage() -> _Usage:
-            return _Usage({pid: cpu_seconds([pid]) for pid in everyone}, written_bytes(servers))
+            cpu_s = {pid: cpu_seconds([pid]) for pid in everyone}
+            return _Usage(cpu_s, written_bytes(servers), stolen_seconds())
 
         before = usage()
         for number in range(1, count + 1):
@@ -118,6 +121,7 @@ class Deployment:
                 "added_p99_ms": max(reported.get("p99_ms", 0) - self.run_s * 1000, 0),
                 "per_second": reported["operations"] / window_s,
                 "failed": reported["failed"],
+                "steal_percent": 100 * (after.stolen_s - before.stolen_s) / window_s,
             }
             if steps := STEPS * reported["operations"]:
                 for role, pids in roles.items():

@@ -20,6 +20,7 @@ _SHORT_WINDOWS = 6  # each half as long
 _SHORT_AGENTS = 500
 _FLAT_WINDOWS = 5
 _HOPELESS_MS = LONGEST_WAIT_S * 1000
+_OF_WORST_WINDOW = ("added_p50_ms", "added_p99_ms", "steal_percent")
 _OF_LAST_WINDOW = ("memory_mb", "disk_mb", "commit_delay_ms")
 _PER_STEP = ("total_us", "servers_us", "leader_us", "workers_us", "caller_us", "written_per_byte")
 
@@ -44,7 +45,7 @@ def summary(windows: Sequence[Metrics], planned: int) -> Metrics:
         "minutes": last["minute"],
         "unfinished": sum(one["failed"] + one["over_budget"] for one in windows)
         + (len(windows) < planned),
-        **{name: max(one[name] for one in windows) for name in ("added_p50_ms", "added_p99_ms")},
+        **{name: max(one[name] for one in windows) for name in _OF_WORST_WINDOW},
         **{name: last[name] for name in _OF_LAST_WINDOW if name in last},
     }
     settled = [one for one in windows[len(windows) // 2 :] if one["per_second"]]
@@ -96,8 +97,8 @@ def _measure_short(bench: Bench, system: System) -> Mapping[str, Metrics]:
 
 def _scenario(name: str, title: str, measure: Measure, *systems: str) -> Scenario:
     columns = (
-        *("added_p99_ms", "unfinished", "commit_delay_ms", "total_us", "written_per_byte"),
-        *("memory_mb", "memory_spread_percent"),
+        *("added_p50_ms", "added_p99_ms", "unfinished", "commit_delay_ms", "total_us"),
+        *("written_per_byte", "memory_mb", "memory_spread_percent", "steal_percent"),
     )
     needs = frozenset({"agent_run"})
     point = Point(name, measure, needs, own=True, only=frozenset(systems), once=True)
