@@ -124,7 +124,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--retention", type=duration_s, metavar="S", help="of runs in steady (default 600)")
     add("--workers", type=at_least_one, metavar="N", help="worker processes in steady (default 2)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
-    add("--rounds", type=at_least_one, help="default 3; quick 1")
+    add("--rounds", type=at_least_one, help="default 3; quick or long 1")
     add("--duration", type=duration_s, metavar="S", help="of one point (default 5; quick 1)")
     add("--warmup", type=duration_s, metavar="S", help="before each (default 1; quick 0.5)")
     add("--quick", action="store_true", help="few scenarios, one short round: under a minute")
@@ -142,12 +142,13 @@ def parse(arguments: Sequence[str]) -> Options:
     if found.earlier and (found.scenario or found.peers or found.quick or found.full):
         parser.error("--from measures nothing: it goes with --json, --markdown and --plot")
     usual = tuple(name for name in SCENARIOS if name not in LONG)
+    is_long = any(name in LONG for name in found.scenario or ())
     return Options(
         scenarios=found.scenario or (QUICK if found.quick else usual),
         nodes=found.nodes,
         peers=found.peers,
         record_inputs=found.record_inputs,
-        rounds=found.rounds or (1 if found.quick else 3),
+        rounds=found.rounds or (1 if found.quick or is_long else 3),
         timing=_timing(found),
         report=Report(found.json, found.markdown, found.plot),
         earlier=found.earlier,

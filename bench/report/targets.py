@@ -50,7 +50,7 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
-from bench.scenarios.concurrency import deploy_check, steady, waiting_runs
+from bench.scenarios.concurrency import active_agents, deploy_check, steady, waiting_runs
 from bench.scenarios.files import workspace
 from bench.scenarios.fleet import spread
 from bench.scenarios.frameworks import langgraph, one_file, typescript
@@ -59,7 +59,7 @@ from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
-RELEASE = "0.4.0"  # compared if the name of a --checkout ends with it
+MODERATE_AGENTS = (100, 300)
 DEEP = "1,000,000 pending"
 DEFAULT_LOAD = "default settings, 200 s"
 STEADY_LOAD = "retention of 60 s, 600 s"
@@ -181,17 +181,23 @@ def _value(
     return Claim(target, text, bound, unit, measured, at_most)
 
 
-def _of_release(headline: Headline, bound: float) -> Claim:
-    """Return a claim about a figure as a multiple of the release's. Without a label, the headline
-    means the scenario's only row."""
+def _of_release(headline: Headline, bound: float, release: str = "0.4.0") -> Claim:
+    """Return a claim about a figure as a multiple of that of the checkout whose name ends with
+    `release`. Without a label, the headline means the scenario's only row."""
 
     def measured(figures: Figures) -> float | None:
-        release = figures.checkout(RELEASE)
-        ours, theirs = figures.of(headline), release and figures.of(headline, release)
+        checkout = figures.checkout(release)
+        ours, theirs = figures.of(headline), checkout and figures.of(headline, checkout)
         return ours / theirs if ours is not None and theirs else None
 
-    text = f"{headline.title}: times {RELEASE}'s"
-    return Claim(0, text, bound, "x", measured, at_most=headline.less, peer=RELEASE)
+    text = f"{headline.title}: times {release}'s"
+    return Claim(0, text, bound, "x", measured, at_most=headline.less, peer=release)
+
+
+def _steady_delay(agents: int, percentile: str) -> Headline:
+    label = active_agents.row(agents)
+    title = f"Added {percentile} with {label}"
+    return Headline(title, steady.NAME, label, f"added_{percentile}_ms", less=True)
 
 
 def _of_floor(work: floor.Work, bound: float, *, at_most: bool = False) -> Claim:
@@ -281,7 +287,9 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
 }
 CLAIMS: tuple[Claim, ...] = (
     _of_release(STEADY, 2),
-    _ratio(0, STEADY, "restate", 3),
+    _ratio(0, STEADY, "restate", 2),
+    *[_of_release(_steady_delay(agents, "p50"), 0.5, "0.6.0") for agents in MODERATE_AGENTS],
+    *[_ratio(0, _steady_delay(agents, "p99"), "restate", 1) for agents in MODERATE_AGENTS],
     _value(0, "Steady state: bytes written per byte of outcome", WRITTEN, 4, ""),
     _value(0, "Steady state: change of memory in the last five minutes", MEMORY_SPREAD, 10, "%"),
     _of_release(STEP_CPU, 0.65),

@@ -3,8 +3,9 @@ as it receives. The short form starts with a full store."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Mapping, Sequence
-from statistics import mean
+from statistics import mean, median
 
 from bench.harness.bench import Bench, Metrics
 from bench.harness.load import LONGEST_WAIT_S
@@ -20,7 +21,8 @@ _SHORT_WINDOWS = 6  # each half as long
 _SHORT_AGENTS = 500
 _FLAT_WINDOWS = 5
 _HOPELESS_MS = LONGEST_WAIT_S * 1000
-_OF_WORST_WINDOW = ("added_p50_ms", "added_p99_ms", "steal_percent")
+_PROGRESS = "  {agents:,.0f} agents, minute {minute:.3g}: added p99 {added_p99_ms:,.0f} ms\n"
+_OF_WORST_WINDOW = ("added_p99_ms", "steal_percent")
 _OF_LAST_WINDOW = ("memory_mb", "disk_mb", "commit_delay_ms")
 _PER_STEP = ("total_us", "servers_us", "leader_us", "workers_us", "caller_us", "written_per_byte")
 
@@ -30,13 +32,14 @@ def until_behind(windows: Iterable[Metrics], limit_ms: float) -> list[Metrics]:
     seen = []
     for window in windows:
         seen.append(window)
+        sys.stderr.write(_PROGRESS.format_map(window))
         if window["added_p99_ms"] >= limit_ms or window["over_budget"]:
             break
     return seen
 
 
 def summary(windows: Sequence[Metrics], planned: int) -> Metrics:
-    """Return the delays of the worst window, and the costs over the second half of the windows.
+    """Return the typical median, the worst p99, and the costs over the second half of the windows.
 
     `unfinished` is above 0 if a run failed or the trial was cut short."""
     last = windows[-1]
@@ -45,6 +48,7 @@ def summary(windows: Sequence[Metrics], planned: int) -> Metrics:
         "minutes": last["minute"],
         "unfinished": sum(one["failed"] + one["over_budget"] for one in windows)
         + (len(windows) < planned),
+        "added_p50_ms": median(one["added_p50_ms"] for one in windows),
         **{name: max(one[name] for one in windows) for name in _OF_WORST_WINDOW},
         **{name: last[name] for name in _OF_LAST_WINDOW if name in last},
     }
@@ -101,7 +105,7 @@ def _scenario(name: str, title: str, measure: Measure, *systems: str) -> Scenari
         *("written_per_byte", "memory_mb", "memory_spread_percent", "steal_percent"),
     )
     needs = frozenset({"agent_run"})
-    point = Point(name, measure, needs, own=True, only=frozenset(systems), once=True)
+    point = Point(name, measure, needs, own=True, only=frozenset(systems))
     return Scenario(name, title, "agents", "agents", columns, (point,), compared=MOST)
 
 

@@ -9,6 +9,7 @@ from bench.cli import parse
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.windows import window_latencies, windowed_loop
+from bench.harness.workspace import stolen_seconds
 from bench.report.figures import Figures
 from bench.report.report import ALL
 from bench.report.results import Results, Sample
@@ -22,6 +23,7 @@ from bench.scenarios.fleet import spread
 def window(minute, **figures):
     usual = {"added_p50_ms": 100, "added_p99_ms": 200, "per_second": 50, "failed": 0}
     costs = {"total_us": 900, "written_per_byte": 3, "memory_mb": 200, "disk_mb": 1}
+    costs["steal_percent"] = 0
     return {"agents": 500, "minute": minute, "over_budget": 0, **usual, **costs, **figures}
 
 
@@ -60,6 +62,11 @@ def test_one_bad_minute_fails_a_trial(bad, minute):
     assert not keeps_up(steady.summary(steady.until_behind(windows, 1_000), 20))
 
 
+def test_one_slow_minute_sets_the_p99_but_not_the_median():
+    found = steady.summary([window(1), window(2, added_p50_ms=700, added_p99_ms=900), window(3)], 3)
+    assert (found["added_p50_ms"], found["added_p99_ms"]) == (100, 900)
+
+
 def test_costs_are_those_of_the_second_half():
     windows = [
         window(number, written_per_byte=9 if number > 10 else 2, memory_mb=10 * number)
@@ -90,6 +97,29 @@ def test_targets_compare_with_the_release():
     findings = judge(Figures(Results([], {}, samples=samples), ALL))
     judged = [(one.measured, one.met) for one in findings if one.met is not None]
     assert judged == [(2.25, True), (0.6, False)]
+
+
+def test_targets_compare_the_delay_under_a_moderate_load():
+    delays = {"coord": (100, 300), "coord in coord-0.6.0": (400, 500), "restate": (90, 150)}
+    samples = [
+        Sample(steady.NAME, "100 agents", system, 1, window(1, added_p50_ms=p50, added_p99_ms=p99))
+        for system, (p50, p99) in delays.items()
+    ]
+    findings = judge(Figures(Results([], {}, samples=samples), ALL))
+    judged = [(one.measured, one.met) for one in findings if one.met is not None]
+    assert judged == [(0.25, True), (0.5, False)]
+
+
+def test_steal_time_is_that_of_an_average_core(tmp_path):
+    stat = tmp_path / "stat"
+    stat.write_text("cpu  1 2 3 4 5 6 7 800 0 0\ncpu0 0\ncpu1 0\nintr 9\n")
+    assert stolen_seconds(stat) == 4
+
+
+def test_a_long_scenario_has_one_round_unless_more_are_requested():
+    assert parse(["--scenario", "steady"]).rounds == 1
+    assert parse(["--scenario", "steady", "--rounds", "2"]).rounds == 2
+    assert not steady.SCENARIO.points[0].once
 
 
 def test_long_scenarios_run_only_if_named():
