@@ -16,6 +16,7 @@ import uvloop
 
 from agentnode import Agent, Context, RegistryRunner, Worker, WorkerConfig
 from agentnode.base.logs import configure
+from bench.errors import BenchError
 from coord.client import Client, CoordError
 
 QUEUE = "fleet"
@@ -23,21 +24,21 @@ STEPS = 10
 START_GAP_S = 0.01
 MAX_SUBMITTING = 1_000  # one batch; more would spend their timeout in the client's queue
 GIVE_UP_S = 120.0
+FIRST_ATTEMPT = "x" * 100
 
 agent = Agent(strict=True)
 
 
-async def think(seconds: float) -> str:
+async def think(ctx: Context, seconds: float) -> str:
     await asyncio.sleep(seconds)
-    return "x" * 100
+    return FIRST_ATTEMPT if ctx.handover is None else "resumed"  # strict: only a step may read it
 
 
 @agent.task(queue=QUEUE)
 async def fleet_run(ctx: Context, step_s: float, steps: int) -> bool:
-    """Return whether an earlier attempt was lost."""
-    for _ in range(steps):
-        await ctx.step(think, step_s)
-    return ctx.handover is not None
+    """Return whether an attempt was lost before the last step."""
+    outcomes = [await ctx.step(think, ctx, step_s) for _ in range(steps)]
+    return outcomes[-1] != FIRST_ATTEMPT
 
 
 class Process:
@@ -47,6 +48,7 @@ class Process:
         self._endpoints = endpoints
         self._workers: dict[Worker, asyncio.Task[None]] = {}
         self._completed = self._lost = 0
+        self._error: CoordError | None = None
         self._submitting = asyncio.Semaphore(MAX_SUBMITTING)
 
     async def host(self, workers: int, slots: int) -> None:
@@ -79,6 +81,7 @@ class Process:
                 await self._run(0, STEPS)
 
         await asyncio.gather(*(call() for _ in range(callers)))
+        self._check_completed(before)
         return (self._completed - before) / (time.monotonic() - began)
 
     async def flood(self, rate: float, duration_s: float) -> dict[str, float]:
@@ -90,6 +93,10 @@ class Process:
             await asyncio.sleep(START_GAP_S)
         return {"per_second": self._completed / elapsed_s} | await self._finish(runs)
 
+    def _check_completed(self, before: int) -> None:
+        if self._completed == before:
+            raise BenchError(f"no run has completed; the last error was {self._error!r}")
+
     def _start(self, step_s: float, steps: int) -> asyncio.Task[None]:
         return asyncio.create_task(self._run(step_s, steps))
 
@@ -99,6 +106,7 @@ class Process:
                 handle = await fleet_run.submit(step_s, steps)
             was_lost = await handle.result()
         except CoordError as error:
+            self._error = error
             sys.stderr.write(f"run failed: {error!r}\n")
         else:
             self._completed += 1
@@ -107,6 +115,7 @@ class Process:
     async def _finish(self, runs: list[asyncio.Task[None]]) -> dict[str, float]:
         began = time.monotonic()
         await asyncio.wait(runs, timeout=GIVE_UP_S)
+        self._check_completed(0)
         return {
             "finished_s": time.monotonic() - began,
             "failed_runs": len(runs) - self._completed,

@@ -21,7 +21,7 @@ from bench.systems.probed import ProbedSystem
 WRITERS = 6
 KILL_EVERY_S = 2.5
 SLACK_S = 0.5  # for each kill, for machines on which nodes take longer to start
-FROZEN_S = 4.0  # longer than either system needs to notice a silent leader
+FROZEN_S = 6.0  # etcd sometimes needs more than 4 s to replace a silent leader
 LAST_S = 3.0  # long enough after the last kill to measure its whole gap
 
 
