@@ -1,5 +1,6 @@
 """The programs of the guide to workspaces run on the in-memory cluster, with real subprocesses."""
 
+import json
 import shutil
 import subprocess
 
@@ -22,7 +23,29 @@ async def test_a_file_is_there_after_a_sleep(guide, cluster, capsys):
     cluster.work(guide.agent)
     await guide.main(cluster.client)
     assert "hello" in capsys.readouterr().out.splitlines()
-    assert await (await guide.build.submit()).result() is None
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not (shutil.which("git") and shutil.which("npm")), reason="install git, npm")
+async def test_a_new_workspace_gets_its_dependencies(guide, cluster, tmp_path, monkeypatch):
+    origin = tmp_path / "origin"
+    (origin / "answer").mkdir(parents=True)
+    (origin / "answer/package.json").write_text('{"name": "answer", "version": "1.0.0"}')
+    (origin / "answer/index.js").write_text("console.log(6 * 7)")
+    scripts = {"build": "node -r answer -e 0"}
+    manifest = {"dependencies": {"answer": "file:answer"}, "scripts": scripts}
+    (origin / "package.json").write_text(json.dumps(manifest))
+    monkeypatch.setenv("npm_config_cache", str(tmp_path / "cache"))
+    monkeypatch.setenv("npm_config_offline", "true")
+    for name in ("audit", "fund", "update_notifier"):
+        monkeypatch.setenv(f"npm_config_{name}", "false")
+    subprocess.run(["npm", "install", "--package-lock-only"], cwd=origin, check=True)
+    git(origin, "init")
+    git(origin, "add", ".")
+    git(origin, "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "-m", "Add")
+
+    cluster.work(guide.agent)
+    assert (await (await guide.build.submit(str(origin))).result()).split()[-1] == "42"
 
 
 @pytest.mark.slow
