@@ -122,6 +122,19 @@ def test_what_cannot_be_encoded(failure: Exception, at_once: bool) -> None:
     assert (alarms_of(world.replica), world.replica.snapshots.problem) == ((), "")
 
 
+def test_small_chunks_share_writes_and_a_failed_attempt_leaves_none_behind(monkeypatch):
+    world, operations = World(), []
+    world.machine.failure = ValueError("after the first chunk")
+    world.grow(30)
+    chunks = [b"%1024d" % number for number in range(600)]
+    remaining = iter(chunks)
+    monkeypatch.setattr(Source, "next_chunk", lambda _: next(remaining, None))
+    world.disk.fault = lambda operation, _: operations.append(operation)
+    world.work(2.0)
+    assert list(world.store.read_chunks(world.store.latest())) == chunks
+    assert operations.count("write") == 5  # with the header and the end
+
+
 def test_it_is_tried_again_more_and_more_seldom() -> None:
     world = World()
     world.machine.failure = ValueError("never")
