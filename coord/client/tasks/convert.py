@@ -184,15 +184,12 @@ def result_of(task: Task) -> bytes:
     """Return the result of a task that has ended. Raises TaskFailedError if it has none."""
     if task.state is TaskState.COMPLETED:
         return task.result
-    error = TaskFailedError(
+    raise TaskFailedError(
         f"task {task.task_id} is {task.state.name.lower()}: {task.last_error}",
         task_id=task.task_id,
         state=task.state.name,
         last_error=task.last_error,
     )
-    if task.state is TaskState.DEAD:
-        error.add_note(f"`coord task explain {task.task_id}` shows how to recover it.")
-    raise error
 
 
 def with_parking(message: str, task: Task) -> str:

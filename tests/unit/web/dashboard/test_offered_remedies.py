@@ -155,8 +155,9 @@ async def test_a_failed_run_names_its_error_and_offers_a_retry_until_its_cleanup
         said = await coord(d, f"explain {task}")
         assert said.startswith(f"Task {task}: it is dead: ConnectionError: card expired;")
         assert re.findall("'(coord .*?)'", said) == [f"coord task retry {task}"]
-        with pytest.raises(TaskFailedError, match=f"(?s)card expired.*coord task explain {task}"):
+        with pytest.raises(TaskFailedError, match=r"card expired") as failure:
             await handle.result()
+        assert not hasattr(failure.value, "__notes__"), "pytest would match users' patterns on them"
         assert "Retry from this step" in (await d.get("task", id=task, step=1)).text
 
         await d.cluster.client.tasks.cancel(task, reason)
