@@ -1,5 +1,6 @@
 """The programs of the guide to workspaces run on the in-memory cluster, with real subprocesses."""
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -39,7 +40,8 @@ async def test_a_new_workspace_gets_its_dependencies(guide, cluster, tmp_path, m
     monkeypatch.setenv("npm_config_offline", "true")
     for name in ("audit", "fund", "update_notifier"):
         monkeypatch.setenv(f"npm_config_{name}", "false")
-    subprocess.run(["npm", "install", "--package-lock-only"], cwd=origin, check=True)
+    lock = ["npm", "install", "--package-lock-only"]
+    await asyncio.to_thread(subprocess.run, lock, cwd=origin, check=True)
     git(origin, "init")
     git(origin, "add", ".")
     git(origin, "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "-m", "Add")
