@@ -27,7 +27,7 @@ async def model(chunks: int) -> AsyncIterator[str]:
         yield f"{due:.4f} "
 
 
-@chat_task(agent)
+@chat_task(agent, conversations="chat/reply")
 async def reply(ctx: Context, turn: Turn) -> None:
     async def stream() -> None:
         async for chunk in model(int(turn.text)):

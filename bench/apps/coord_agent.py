@@ -33,8 +33,9 @@ async def agent_run(
 
 @agent.task(queue=QUEUE)
 async def waiting_run(ctx: Context, run: str, sizes: list[int]) -> None:
+    """The steps do not depend on `run`, so the benchmark can copy their keys to other runs."""
     for step in range(STEPS):
-        await ctx.step(think, run, step, sizes[step % len(sizes)], 0.0)
+        await ctx.step(think, "model", step, sizes[step % len(sizes)], 0.0)
     await ctx.wait("resume")
 
 

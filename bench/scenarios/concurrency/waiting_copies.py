@@ -1,6 +1,6 @@
 """Copies of a sealed run, written directly into the data directory of a stopped single node.
 
-Each has its own arguments, step keys, outcomes and times, and a real handler can resume it."""
+Each has its own arguments, outcomes and times, and a real handler can resume it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, islice
 from pathlib import Path
 
-from bench.scenarios.concurrency.waiting_fill import recorded_step, run_payload
+from bench.scenarios.concurrency.waiting_fill import outcome_of, run_payload
 from coord.core.base.values import PLAIN, Ref, ref_of
 from coord.core.journal.packing import Fields, Opaque, encode_packed, pack, unpack
 from coord.core.journal.queries import journal_of
@@ -84,11 +84,11 @@ class _Copies:
         for number, serial in zip(self._numbers, self.serials, strict=True):
             entries: list[Fields] = []
             for step, (key, state, _, _, attempt, worker, at_ms, _, _) in enumerate(self._entries):
-                own, outcome = recorded_step(str(number), step, self._sizes, key.split("\x1f")[1])
+                outcome = outcome_of(str(number), step, self._sizes)
                 ref = ref_of(outcome)
                 values[ref.key] = PLAIN + outcome
                 wall_ms = at_ms + step * _STEP_MS
-                entries.append((own, state, ref, serial + 1, attempt, worker, wall_ms, "", ""))
+                entries.append((key, state, ref, serial + 1, attempt, worker, wall_ms, "", ""))
             packed = pack(entries, self._task.journal_size)
             yield "sealed_journals", encode_packed(serial, Opaque(packed.patterns, packed.data))
             if len(values) >= _VALUES_AT_ONCE or serial == self.serials[-1]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -28,11 +27,9 @@ def run_payload(run: str, sizes: Sequence[int]) -> bytes:
     return json.dumps({"run": run, "sizes": sizes}).encode()
 
 
-def recorded_step(run: str, step: int, sizes: Sequence[int], hint: str) -> tuple[str, bytes]:
-    """Return the key and the outcome that the handler would record. Every wake verifies the key."""
-    size = sizes[step % len(sizes)]
-    digest = hashlib.sha256(f'[["{run}",{step},{size},0.0]]'.encode()).hexdigest()[:16]
-    return f"think:{digest}\x1f{hint}", f'"{reply(run, step, size)}"'.encode()
+def outcome_of(run: str, step: int, sizes: Sequence[int]) -> bytes:
+    """Return the outcome of a step. It differs between runs, so a node cannot share it."""
+    return f'"{reply(run, step, sizes[step % len(sizes)])}"'.encode()
 
 
 @dataclass
@@ -81,7 +78,7 @@ class Filler:
         self._expected_bytes += sum([len(one.outcome) for one in steps])
 
     def _step(self, run: str, number: int) -> JournalWrite:
-        key, outcome = recorded_step(run, number, self.sizes, self.model[number].hint)
+        key, outcome = self.model[number].stored_key, outcome_of(run, number, self.sizes)
         return JournalWrite(JournalState.STEP, key, outcome)
 
     async def _await_sealing(self, client: Client, margin: int) -> None:

@@ -10,7 +10,7 @@ from coord.node.recovery.recover import count_missing_values
 from coord.node.recovery.stopped import open_stopped
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_copied_runs_are_a_valid_state_and_resume(tmp_path, monkeypatch):
     copy_run, copied = waiting_runs.copy_run, []
 
