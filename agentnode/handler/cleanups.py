@@ -16,7 +16,7 @@ _CLEANUPS_LEVEL: Final = 12
 class Cleanup(ChildCall[Any]):
     """The registration of one cleanup."""
 
-    _prefix = "$cleanup."  # `coord.common.journal_blocks` looks for this
+    _prefix = "$cleanup."  # `coord.core.base.journal_blocks` looks for this
 
     async def start(self, origin: Origin) -> None:
         """Register the cleanup, unless an earlier attempt has done so."""

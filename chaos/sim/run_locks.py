@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from chaos.sim.controls import ControlChecks
 from chaos.sim.stopping import StopChecks
-from coord.common.journal_blocks import LOCK_SIGNAL, number_in
+from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Applied, Batch

@@ -122,7 +122,7 @@ class WriteJournalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[JournalResult, _Mapping]]] = ...) -> None: ...
 
 class ReadJournalRequest(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes", "accept_pointers", "keep_inputs")
+    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes", "accept_pointers", "keep_inputs", "check_fork")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     AFTER_NUMBER_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,7 @@ class ReadJournalRequest(_message.Message):
     OMIT_OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     KEEP_INPUTS_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FORK_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     after_number: int
@@ -137,17 +138,20 @@ class ReadJournalRequest(_message.Message):
     omit_outcomes: bool
     accept_pointers: bool
     keep_inputs: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ..., keep_inputs: bool = ...) -> None: ...
+    check_fork: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ..., keep_inputs: bool = ..., check_fork: bool = ...) -> None: ...
 
 class ReadJournalResponse(_message.Message):
-    __slots__ = ("header", "entries", "more")
+    __slots__ = ("header", "entries", "more", "cannot_fork")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
+    CANNOT_FORK_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     entries: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    cannot_fork: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: bool = ..., cannot_fork: _Optional[str] = ...) -> None: ...
 
 class ForkTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "after", "payload", "idempotency_key", "trace")

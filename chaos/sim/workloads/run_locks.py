@@ -17,7 +17,7 @@ from typing import Any, Final
 from chaos.sim.invariants import Violation
 from chaos.sim.run_locks import REFUSED, OpenBlock, open_blocks
 from chaos.sim.workloads.clients import LEASE_MS, SimClient
-from coord.common.journal_blocks import LOCK_SIGNAL
+from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import Journal
 from coord.core.locks.of_runs import tokens_of

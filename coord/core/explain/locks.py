@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from coord.common.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
+from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.base.names import Name
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR

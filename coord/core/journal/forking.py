@@ -8,11 +8,11 @@ from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
-from coord.common.journal_blocks import first_cleanup, first_open_block
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
-from coord.core.base.context import Context
+from coord.core.base.context import Caller, Context
+from coord.core.base.journal_blocks import first_cleanup, first_open_block
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
@@ -128,20 +128,36 @@ def _settle_source(ctx: Context, tables: JournalTables, command: ForkTask) -> No
     settle_task(ctx, tables.tasks, serial_of(command.task_id))
 
 
+def check_fork(state: State, caller: Caller | None, source: Task, after: int) -> Rejected | None:
+    """Return why a task cannot be forked after an entry with its own payload, or None if it can.
+    Permissions on its queue and quotas are not checked."""
+    tables, command = journal_of(state), ForkTask(source.task_id, after)
+    _, refused = _fork_point(state.level, tables, source, tables.entries.of(source.serial), command)
+    return refused or _check_approvals(caller, tables, source, after)
+
+
+def _fork_point(
+    level: int, tables: JournalTables, source: Task, entries: list[Entry], command: ForkTask
+) -> tuple[OpenCalls | None, Rejected | None]:
+    """Return the calls that are open at a fork point, and why no fork can start there."""
+    after = command.after
+    calls = open_calls(tables.tasks, source, entries, after) if level >= _FORK_POINT_LEVEL else None
+    return calls, (
+        _check(tables, source, len(entries), command)
+        or _check_locks(source, entries[:after])
+        or _check_cleanups(level, source, entries[:after])
+        or _check_calls(tables, source, after, calls)
+    )
+
+
 def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | Submitted:
     source = tables.tasks.task_here(ctx, command.task_id)
     if source is None:
         return task_not_found(command.task_id)
-    blobs, calls = tables.tasks.blobs, None
-    entries = tables.entries.of(source.serial)
-    if ctx.level >= _FORK_POINT_LEVEL:
-        calls = open_calls(tables.tasks, source, entries, command.after)
-    refused = _check(tables, source, len(entries), command)
-    refused = refused or _check_locks(source, entries[: command.after])
-    refused = refused or _check_cleanups(ctx, source, entries[: command.after])
-    refused = refused or _check_calls(tables, source, command.after, calls)
+    blobs, entries = tables.tasks.blobs, tables.entries.of(source.serial)
+    calls, refused = _fork_point(ctx.level, tables, source, entries, command)
     refused = refused or check_upload(ctx, blobs, command.payload)
-    refused = refused or _check_approvals(ctx, tables, source, command.after)
+    refused = refused or _check_approvals(ctx.caller, tables, source, command.after)
     if refused is not None:
         return refused
     token, inherited = source.token, tables.tasks.family.inherited_by(source.serial)
@@ -204,8 +220,8 @@ def _check_locks(source: Task, copied: list[Entry]) -> Rejected | None:
     return _refusal(source, "lock", str(request - 1)) if request else None
 
 
-def _check_cleanups(ctx: Context, source: Task, copied: list[Entry]) -> Rejected | None:
-    registration = first_cleanup(copied) if ctx.level >= CONTROLS_LEVEL else 0
+def _check_cleanups(level: int, source: Task, copied: list[Entry]) -> Rejected | None:
+    registration = first_cleanup(copied) if level >= CONTROLS_LEVEL else 0
     return _refusal(source, "cleanup", str(registration - 1)) if registration else None
 
 
@@ -231,22 +247,22 @@ def _check_calls(
 
 
 def _check_approvals(
-    ctx: Context, tables: JournalTables, source: Task, after: int
+    caller: Caller | None, tables: JournalTables, source: Task, after: int
 ) -> Rejected | None:
     """A fork acts again on each approval that it inherits, so the caller needs their roles."""
-    if ctx.caller is None:
+    if caller is None:
         return None
     for request in requests_of(tables, source.serial):
         terms, decision = request.terms, request.decision
         is_inherited = decision is not None and decision.approved and decision.number <= after
-        if is_inherited and terms.roles and not terms.admit(ctx.caller, source.queue[0]):
+        if is_inherited and terms.roles and not terms.admit(caller, source.queue[0]):
             return refuse(
                 Reason.PERMISSION_DENIED,
                 ("after", str(request.number - 1)),
                 ("name", request.name),
                 ("of", _REUSE),
                 ("roles", " or ".join(terms.roles)),
-                ("user", ctx.caller.user),
+                ("user", caller.user),
             )
     return None
 

@@ -21,11 +21,11 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
-from coord.common.journal_blocks import block_begun_by
 from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import block_begun_by
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.request import Done

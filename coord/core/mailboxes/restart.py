@@ -9,10 +9,10 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
-from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.common.pointers import is_pointer
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import OUTCOME, check_upload, drop_files, names_in, take_upload

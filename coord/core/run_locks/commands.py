@@ -10,11 +10,11 @@ from collections.abc import Iterable, Sized
 from dataclasses import field
 from typing import Final
 
-from coord.common.journal_blocks import LOCK_SIGNAL, exit_detail
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_duration, check_range, invalid, validate_name
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import LOCK_SIGNAL, exit_detail
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Trim, always, under_way
 from coord.core.journal.calls import (

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from itertools import islice, takewhile
 from typing import Final
 
-from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.common.records import NamedTuple
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.locks.blocks import STOPPING_LEVEL, BlockId, Stage, block_in
 from coord.core.locks.of_runs import waiter_of
 from coord.core.locks.state import Lock, Waiter, shares_of, waiters_of

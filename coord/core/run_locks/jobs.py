@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.children.jobs import signal_parent
 from coord.core.locks.blocks import STOPPING_LEVEL, BlockId, Stage
 from coord.core.locks.of_runs import end_block, held_by_block, set_aside, waiter_of

@@ -18,7 +18,6 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, Final
 
-from coord.common.journal_blocks import number_in
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
@@ -30,6 +29,7 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
+from coord.core.base.journal_blocks import number_in
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from coord.common.journal_blocks import LOCK_SIGNAL
 from coord.core.auth.records import Binding
 from coord.core.auth.users import Bootstrap, PutUser
 from coord.core.base.access import INTERNAL, Principal
+from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId

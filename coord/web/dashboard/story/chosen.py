@@ -10,12 +10,12 @@ from typing import Final
 from coord.client import Client, FailedPreconditionError, InvalidArgumentError, JournalEntry, Task
 from coord.client.diagnosis.failures import REFUSALS, has_failed
 from coord.client.runs.entries import note_of
+from coord.client.runs.fork_points import can_fork
 from coord.client.runs.input_reading import read_inputs
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.tries import failed_try
 from coord.client.tasks.recovery.retrying import check_workflow
 from coord.client.tasks.recovery.rewinding import can_retry_from
-from coord.common.journal_blocks import first_cleanup, first_open_block
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import if_available
 from coord.web.dashboard.story.content import Content, arguments_content, outcome_content
@@ -75,22 +75,12 @@ async def read_chosen(visit: Visit, task: TaskRecord, step: Step) -> Chosen | No
         title, outcome = "Error", Content(failed.error.encode())
     chosen.sections.append((title, outcome, download() if entry.outcome else ""))
     if task.live and not task.turn:
-        chosen.can_fork = bool(await optional(_can_fork(visit.client, task.live, entry.number)))
+        chosen.can_fork = bool(await optional(can_fork(visit.client, task.id, entry.number)))
         if await optional(_can_retry(visit.client, task.live, entry)):
             chosen.retry_url = visit.url("retry", id=task.id, entry=entry.number)
     if step.kind == "approval":
         await _add_decision(visit, chosen)
     return chosen
-
-
-async def _can_fork(client: Client, task: Task, after: int) -> bool:
-    copied: list[JournalEntry] = []
-    read = partial(client.journal.read, task.task_id, omit_outcomes=True)
-    while len(copied) < after:
-        if not (page := await read(after=len(copied), limit=after - len(copied))):
-            return False  # only the history still has the entry
-        copied += page
-    return not (first_open_block(copied) or first_cleanup(copied))
 
 
 async def _can_retry(client: Client, task: Task, entry: JournalEntry) -> bool:

@@ -211,6 +211,49 @@ async def offering(d, task, label, steps):
     return [one for one in steps if label in (await d.get("task", id=task, step=one)).text]
 
 
+@pytest.mark.parametrize("obstacle", ["is still running", "has no reply yet"])
+async def test_no_fork_is_offered_while_an_earlier_call_has_no_answer(obstacle):
+    @Agent().task(queue="unserved")
+    async def child() -> None:
+        pass
+
+    async def body(ctx):
+        async def later():
+            await ctx.sleep(10)
+            await ctx.step(str, "after")
+
+        await ctx.step(str, "before")
+        call = ctx.call(child) if "running" in obstacle else ctx.request("desk", "hello")
+        await asyncio.gather(call, later())
+
+    async with dashboard() as d:
+        task, client = (await start(d, serve(d, body))).task_id, d.cluster.client
+        await d.cluster.advance(15)
+        steps = [one.number for one in await client.journal.read(task) if one.key.startswith("str")]
+        assert await offering(d, task, "Fork after this step", steps) == steps[:1]
+        await client.tasks.fork(task, after=steps[0])
+        with pytest.raises(InvalidArgumentError, match=obstacle):
+            await client.tasks.fork(task, after=steps[1])
+
+
+async def test_a_fork_after_an_approval_is_offered_only_with_its_role():
+    async def body(ctx):
+        await ctx.step(str, "before")
+        await ctx.approve("ship", "Ship it?", roles=["admin"])
+        await ctx.step(str, "after")
+        await ctx.wait("go")
+
+    async with dashboard(roles=["worker"]) as d:
+        task, client = (handle := await start(d, serve(d, body))).task_id, d.cluster.client
+        await handle.decide("ship")
+        await d.cluster.advance(1)
+        steps = [one.number for one in await client.journal.read(task) if one.key.startswith("str")]
+        await d.log_in_as("operator", user="otto")
+        assert await offering(d, task, "Fork after this step", steps) == [steps[0]]
+        await d.log_in_as("admin")
+        assert await offering(d, task, "Fork after this step", steps) == [steps[0], steps[1]]
+
+
 async def test_a_fork_is_offered_outside_lock_blocks_and_before_a_cleanup():
     @Agent().task()
     async def tidy() -> None:

@@ -8,6 +8,7 @@ from coord.core.base.access import RIGHTS_LEVEL, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.journal.commands import ENDS, JournalWritten, WriteJournal, check_ender
+from coord.core.journal.forking import check_fork
 from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import entry_step, journal_of, read_journal
 from coord.core.tasks.records import serial_of
@@ -91,15 +92,13 @@ class JournalService:
         request = call.parse(pb.ReadJournalRequest)
         backend = self._backend
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES + _MAX_ENTRY_BYTES)
-        serial = checked(
-            read_journal(
-                state,
-                request.task_id,
-                request.fencing_token,
-                call.namespace,
-                backend.rules.caller(call),
-            )
-        ).serial
+        caller = backend.rules.caller(call)
+        task = checked(
+            read_journal(state, request.task_id, request.fencing_token, call.namespace, caller)
+        )
+        serial, cannot_fork = task.serial, ""
+        if request.check_fork and (why := check_fork(state, caller, task, request.after_number)):
+            cannot_fork = refusal(why).message
 
         reader = ValueReader(backend.values, call)
         reader.task_id = request.task_id
@@ -121,4 +120,6 @@ class JournalService:
             request.after_number,
             reader,
         )
-        return backend.show(pb.ReadJournalResponse(entries=page.items, more=page.more))
+        return backend.show(
+            pb.ReadJournalResponse(entries=page.items, more=page.more, cannot_fork=cannot_fork)
+        )

@@ -1,7 +1,7 @@
 """Where a journal's `ctx.lock` blocks begin and end, and where it registers cleanups.
 
-The state machine refuses a fork inside a block or after a registration, and the dashboard offers
-none there. `coord.core.run_locks` writes the entries of blocks."""
+The state machine refuses a fork inside a block or after a registration.
+`coord.core.run_locks` writes the entries of blocks."""
 
 from __future__ import annotations
 
