@@ -46,7 +46,7 @@ _CONCURRENT_RUNS: Final = 32
 _MAX_CAUSES: Final = 200
 _OTHER_CAUSES: Final = "other causes"
 _PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
-_BOUND: Final = "it is pinned to its release"
+PINNED: Final = "it is pinned to its release"
 _UNREADABLE: Final = (RecordingError, NotFoundError, PermissionDeniedError)
 
 _Job = Callable[[], Awaitable[None]]
@@ -108,8 +108,9 @@ class Report(Runs):
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
-    runs that are pinned to another version or release, unless that is in `moved`. With `keep`, it
-    also plans the decisions for the runs that would be parked. It never writes."""
+    runs that are pinned to another version, or to a release with other source, unless that is in
+    `moved`. With `keep`, it also plans the decisions for the runs that would be parked. It never
+    writes."""
 
     registry: Registry
     client: Client
@@ -228,8 +229,8 @@ class Check:
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason
-        elif info.claim.is_bound and info.release not in self.moved:
-            found = await self._with_release(info, Preview("parked", _BOUND))
+        elif info.claim.is_bound and not await self._can_replay(info.release):
+            found = await self._with_release(info, Preview("parked", PINNED))
         elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))
             if info.task_id not in self.report.plans:  # otherwise it moves to the new code
@@ -237,6 +238,9 @@ class Check:
         else:
             found, runs = await self._preview_retry(info)
         runs.add(info.task_id, info.spec.type, found)
+
+    async def _can_replay(self, pinned: str) -> bool:
+        return pinned in self.moved or (await self.fallbacks.of(pinned)).is_local
 
     async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return what a retry of a dead run would do, and where that counts. It fails the check if
@@ -265,12 +269,21 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        if problem := await self.fallbacks.problem(info.release):
+        problem, is_local, changes = await self.fallbacks.of(info.release)
+        if is_local:
+            return found  # the replay has used the release's own code
+        if problem:
             cause = f"{found.cause}. Its release {info.release} cannot continue it: {problem}"
             return found._replace(cause=cause)
         self.report.excluded.pop(info.task_id, None)
         if found.doubt:
             return Preview("undecided", found.doubt)
+        if changes:
+            return Preview(
+                "undecided",
+                f"{PINNED}, and libraries have changed: {changes}. Run this check with the new"
+                f" libraries in a checkout of release {info.release}",
+            )
         return Preview("behind", found.cause.partition(". ")[0])
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:

@@ -9,7 +9,7 @@ from dataclasses import asdict
 from typing import Any, Final, get_args
 
 from agentnode.base.ports import JournalEntry, JournalState
-from agentnode.offline.check import Group, Report, Runs
+from agentnode.offline.check import PINNED, Group, Report, Runs
 from agentnode.offline.compare import Replayed, name_in
 from agentnode.offline.preview import Verdict
 from agentnode.offline.workspaces import Restored
@@ -108,7 +108,8 @@ def check_text(report: Report, queues: Sequence[str], module: str) -> str:
     groups = [*_sorted(report), *_sorted(report.dead)]
     lines += [f"Error: {one}" for one in (*report.held_back, *report.errors)]
     lines += [f"Warning: {one}" for one in report.warnings]
-    if first := next((one for one in groups if one.verdict not in ("skipped", "unhandled")), None):
+    replayed = (one for one in groups if one.verdict not in ("skipped", "unhandled"))
+    if first := next((one for one in replayed if not one.cause.startswith(PINNED)), None):
         lines.append(f"To see a difference, run: agentnode replay {module} {first.task_ids[0]}")
     return "\n".join(map(escape_line, lines))
 

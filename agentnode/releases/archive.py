@@ -105,12 +105,18 @@ class Manifest:
         if self.python != python_version():
             raise UnusableError(f"it ran on Python {self.python}, and this is {python_version()}")
         for package, recorded in self.packages.items():
-            try:
-                installed = metadata.version(package)
-            except metadata.PackageNotFoundError:
-                raise UnusableError(f"it needs {package} {recorded}, which is missing") from None
+            if not (installed := _installed(package)):
+                raise UnusableError(f"it needs {package} {recorded}, which is missing")
             if not _is_compatible(recorded, installed):
                 raise UnusableError(f"it ran with {package} {recorded}, and this is {installed}")
+
+    def changed_libraries(self) -> list[str]:
+        """Describe the versions of Python and of imported packages that differ in this process."""
+        versions = [("Python", self.python, python_version())]
+        versions += [(name, old, _installed(name)) for name, old in self.packages.items()]
+        return [
+            f"{name} {old} is now {new or 'missing'}" for name, old, new in versions if old != new
+        ]
 
 
 @dataclass(frozen=True)
@@ -222,6 +228,14 @@ def _cipher(key: str) -> Any:
 
     secret = key.lstrip(BOM).encode(errors="surrogateescape")
     return AESGCM(HKDF(SHA256(), 32, salt=None, info=_PURPOSE).derive(secret))
+
+
+def _installed(package: str) -> str:
+    """Return the version of a package, or "" if it is missing."""
+    try:
+        return metadata.version(package)
+    except metadata.PackageNotFoundError:
+        return ""
 
 
 def _is_compatible(recorded: str, installed: str) -> bool:

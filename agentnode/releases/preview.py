@@ -4,14 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from typing import NamedTuple
 
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.archive import UnusableError, pack, unverified, verified
+from agentnode.releases.archive import Manifest, UnusableError, pack, unverified, verified
+from agentnode.releases.own import own_release
 from agentnode.releases.source import Source
 from agentnode.releases.store import download
 from coord.client import Client, PermissionDeniedError
+
+
+class Fallback(NamedTuple):
+    """What a worker with the local code and libraries would do with a release."""
+
+    problem: str = ""  # why it could not start the release
+    is_local: bool = False  # a pinned release has the local source, so its runs can be replayed
+    changes: str = ""  # how the libraries differ from those of a pinned release
 
 
 class Fallbacks:
@@ -19,36 +29,48 @@ class Fallbacks:
 
     def __init__(self, client: Client, registry: Registry) -> None:
         self._client, self._registry = client, registry
-        self._problems: dict[str, str] = {}
+        self._judged: dict[str, Fallback] = {}
         self._digests: dict[tuple[str, ...], str] = {}
         self._lock = asyncio.Lock()
 
-    async def problem(self, release: str) -> str:
-        """Return why a worker with this code could not fall back on a release, or ""."""
+    async def of(self, release: str) -> Fallback:
+        """Return the judgment of a release."""
         async with self._lock:
-            if release not in self._problems:
-                self._problems[release] = await self._judge(release)
-        return self._problems[release]
+            if release not in self._judged:
+                self._judged[release] = await self._judge(release)
+        return self._judged[release]
 
-    async def _judge(self, release: str) -> str:
+    async def _judge(self, release: str) -> Fallback:
         if not self._registry._strict or self._registry.version:
-            return "only a strict agent without a version can keep releases"
+            return Fallback("only a strict agent without a version can keep releases")
         try:
             if any(
                 one.name == release and one.retired
                 for one in await self._client.deployments.releases()
             ):
-                return "an operator has retired it"
+                return Fallback("an operator has retired it")
             stored, keys = await download(self._client, release), release_keys()
             manifest = (
                 verified(stored, release, keys) if keys else unverified(stored, release)
             ).manifest
             manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
-            return str(error)
-        if not manifest.is_pinned and manifest.digest == self._own_digest(tuple(manifest.modules)):
-            return "it has the same source, so a setting may have changed"
-        return ""
+            return Fallback(str(error))
+        if manifest.is_pinned:
+            return Fallback("", self._is_local(manifest), ", ".join(manifest.changed_libraries()))
+        if manifest.digest == self._own_digest(tuple(manifest.modules)):
+            return Fallback("it has the same source, so a setting may have changed")
+        return Fallback()
+
+    def _is_local(self, pinned: Manifest) -> bool:
+        """If a release has the local source, also prepare this process to replay its runs."""
+        with suppress(LoadError):
+            own = own_release(self._registry, pinned.queues, pinned.entry, pins=True)
+            local = own.archive.manifest
+            if (local.files, local.digest) == (pinned.files, pinned.digest):
+                own.follow_paths()
+                return True
+        return False
 
     def _own_digest(self, modules: tuple[str, ...]) -> str:
         if modules not in self._digests:

@@ -17,7 +17,7 @@ from agentnode.replay.strict.records import Past, Stored, is_follow_up
 from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.tasks.recovery.rewinding import note_from
 
-_ROLL_BACK: Final = "Roll back the code or the setting, or guard the change with ctx.patched"
+_ROLL_BACK: Final = "Roll back the code, library or setting, or guard the change with ctx.patched"
 _IF_UNCHANGED: Final = (
     "If nothing has changed, the handler reads something outside a step that varies, such as the"
     " time, a random number, a field's default_factory or the order of a set, or it passes data"
