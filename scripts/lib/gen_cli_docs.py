@@ -25,6 +25,7 @@ INTRODUCTION = """\
 Every `coord` command and its options. Start with the [command line guide](../guides/cli.md).
 Global options, output formats and exit codes are in
 [Command line conventions](cli-conventions.md).
+For the options of a [worker](../guides/workers.md), run `agentnode run --help`.
 """
 # The global options, which cli-conventions.md describes once.
 COMMON = (

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.adapters.tracers.plugin import NAME, tracer
+from tests.support.pages import Page
 from tests.support.strict import act, app, world
 
 __all__ = ["app"]
@@ -127,6 +128,19 @@ async def test_the_exception_of_a_task_reaches_the_handler_and_sentry(app):
     assert await app.result() == ["page 1", "page 2"]
     if NAME.startswith("sentry"):
         assert [one for one in tracer.errors if one.startswith("page")] == ["page 1", "page 2"]
+
+
+async def test_the_documented_middleware_reports_a_failure_but_no_wait(app):
+    async def body(ctx):
+        await ctx.sleep(600_000)
+        raise ValueError("card expired")
+
+    names = {}
+    exec(Page("reference/tracing.md").block("def report_to_sentry"), names)
+    errors = getattr(tracer, "errors", [])
+    errors.clear()
+    await app.deploy(body, seconds=3_600, attempts=1, middleware=[names["report_to_sentry"]])
+    assert errors == ["card expired"] * NAME.startswith("sentry")
 
 
 def lineages(prefix):
