@@ -1,16 +1,19 @@
-"""What `agentnode check` can tell about kept releases without starting them."""
+"""What `agentnode check` can tell about the releases that runs would continue on."""
 
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import suppress
+from subprocess import DEVNULL
 from typing import NamedTuple
 
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.archive import Manifest, UnusableError, pack, unverified, verified
-from agentnode.releases.own import own_release
+from agentnode.releases.archive import Archive, UnusableError, pack, unverified, verified
+from agentnode.releases.own import OwnRelease, own_release
+from agentnode.releases.process import ReleaseProcess
 from agentnode.releases.source import Source
 from agentnode.releases.store import download
 from coord.client import Client, PermissionDeniedError
@@ -50,27 +53,30 @@ class Fallbacks:
             ):
                 return Fallback("an operator has retired it")
             stored, keys = await download(self._client, release), release_keys()
-            manifest = (
-                verified(stored, release, keys) if keys else unverified(stored, release)
-            ).manifest
+            archive = verified(stored, release, keys) if keys else unverified(stored, release)
+            manifest = archive.manifest
+            if manifest.is_pinned:
+                return await self._judge_pinned(archive, is_verified=bool(keys))
             manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
-        if manifest.is_pinned:
-            return Fallback("", self._is_local(manifest), ", ".join(manifest.changed_libraries()))
         if manifest.digest == self._own_digest(tuple(manifest.modules)):
             return Fallback("it has the same source, so a setting may have changed")
         return Fallback()
 
-    def _is_local(self, pinned: Manifest) -> bool:
-        """If a release has the local source, also prepare this process to replay its runs."""
+    async def _judge_pinned(self, archive: Archive, *, is_verified: bool) -> Fallback:
+        """Raises UnusableError if the release cannot be imported with changed libraries."""
+        pinned = archive.manifest
+        changes = ", ".join(pinned.changed_libraries())
         with suppress(LoadError):
             own = own_release(self._registry, pinned.queues, pinned.entry, pins=True)
             local = own.archive.manifest
             if (local.files, local.digest) == (pinned.files, pinned.digest):
                 own.follow_paths()
-                return True
-        return False
+                return Fallback(is_local=True)
+            if changes and is_verified and not set(local.types).isdisjoint(pinned.types):
+                await _try_import(archive, own)
+        return Fallback(changes=changes)
 
     def _own_digest(self, modules: tuple[str, ...]) -> str:
         if modules not in self._digests:
@@ -78,3 +84,17 @@ class Fallbacks:
             with suppress(LoadError, OSError):
                 self._digests[modules] = pack(Source(modules).files)[1]
         return self._digests[modules]
+
+
+async def _try_import(archive: Archive, own: OwnRelease) -> None:
+    """Start and stop a release's process, as a worker would. Raises UnusableError."""
+
+    async def load() -> Archive:
+        return archive
+
+    process = ReleaseProcess(load, own, os.getcwd(), kill_after_s=0, stdout=DEVNULL)
+    await asyncio.wait([process.started])
+    if not process.started.exception():  # otherwise it is already cleaning up
+        process.stop()
+    await asyncio.wait([process.running])
+    process.started.result()

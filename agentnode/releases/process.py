@@ -38,9 +38,15 @@ class ReleaseProcess:
     so that it uses the same data as the worker."""
 
     def __init__(
-        self, load: Callable[[], Awaitable[Archive]], own: OwnRelease, cwd: str, kill_after_s: float
+        self,
+        load: Callable[[], Awaitable[Archive]],
+        own: OwnRelease,
+        cwd: str,
+        kill_after_s: float,
+        stdout: int | None = None,
     ) -> None:
         self._own, self._cwd, self._kill_after_s = own, cwd, kill_after_s
+        self._stdout = stdout
         self._process: HandlerProcess | None = None
         self.started: asyncio.Future[Manifest] = asyncio.get_running_loop().create_future()
         self.running = asyncio.create_task(self._run(load))
@@ -72,6 +78,7 @@ class ReleaseProcess:
                 self._cwd,
                 main="agentnode.releases.main",
                 may_block=lambda held: held.claim.type in archive.manifest.isolated,
+                stdout=self._stdout,
             )
             await self._until_loaded(self._process, folder)
             self.started.set_result(archive.manifest)

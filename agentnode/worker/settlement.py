@@ -213,10 +213,11 @@ class Settlement:
         if failed.overloaded:
             given["error_class"] = ErrorClass.OVERLOAD
         refusal = await _deliver_with(held, fail, **given)
+        free = {"overloaded": True} if failed.overloaded else {}
         return _refused(refusal) or Ending(
             "task failed",
             logging.WARNING if failed.retryable else logging.ERROR,
-            {"error": failed.error, "retryable": failed.retryable},
+            {"error": failed.error, "retryable": failed.retryable, **free},
         )
 
     async def _store_last_checkpoint(self, held: HeldTask) -> None:

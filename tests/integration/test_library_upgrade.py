@@ -20,6 +20,8 @@ import provider
 from agentnode import Agent, Context
 
 agent = Agent(strict=True)
+print("loading", flush=True)
+assert provider.VERSION < 3, "unknown option"
 
 
 @agent.task()
@@ -40,9 +42,10 @@ ADDED_FIELD = "    cached: int | None = None\n"
 def deploy(client, base, version, app=APP):
     """Return the folder and the environment of a deploy with a version of the library."""
     about = f"Metadata-Version: 2.1\nName: provider\nVersion: {version}\n"
+    added = ADDED_FIELD if version > 1 else ""
     files = {
         "app/app.py": app,
-        "site-packages/provider.py": PROVIDER + ADDED_FIELD * (version > 1),
+        "site-packages/provider.py": f"VERSION = {version}\n{PROVIDER}{added}",
         f"site-packages/provider-{version}.dist-info/METADATA": about,
         f"site-packages/provider-{version}.dist-info/RECORD": "provider.py,,\n",
     }
@@ -72,9 +75,13 @@ async def test_check_finds_and_keeps_the_pinned_runs_that_an_upgrade_would_park(
         edited = await check(*deploy(client, tmp_path / "edited", 1, f"{APP}# edited"))
         assert "2 would stay on an earlier release" in edited.stdout
         assert "To see a difference" not in edited.stdout
-        both = await check(*deploy(client, tmp_path / "both", 2, f"{APP}# edited"))
-        assert "2 undecided" in both.stdout
+        both = await check(*deploy(client, tmp_path / "both", 2, f"{APP}# edited"), "--output=json")
+        assert json.loads(both.stdout)["undecided"] == 2
         assert "provider 1 is now 2" in both.stdout
+        adapted = await check(*deploy(client, tmp_path / "adapted", 3, APP.replace("< 3", "< 4")))
+        assert adapted.returncode == 1
+        assert "2 would be parked" in adapted.stdout
+        assert "unknown option" in adapted.stdout
 
         folder, env = deploy(client, tmp_path / "new", 2)
         upgraded = await check(folder, env, "--output=json")
