@@ -122,6 +122,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--record-inputs", action="store_true", help="also measure agents that record inputs")
     add("--active", type=_counts, metavar="200,1000", help="active agents (default: find the most)")
     add("--retention", type=duration_s, metavar="S", help="of runs in steady (default 600)")
+    add("--sustained", type=duration_s, metavar="S", help="length of sustained (default 60)")
     add("--workers", type=at_least_one, metavar="N", help="worker processes in steady (default 2)")
     add("--nodes", type=_sizes, default=(3,), metavar="3,5,7", help="cluster sizes (default 3)")
     add("--rounds", type=at_least_one, help="default 3; quick or long 1")
@@ -164,6 +165,7 @@ def _timing(found: argparse.Namespace) -> Timing:
         waiting_runs=found.waiting or base.waiting_runs,
         active_agents=found.active or base.active_agents,
         retention_s=found.retention or base.retention_s,
+        sustained_s=found.sustained or base.sustained_s,
         steady_workers=found.workers or base.steady_workers,
         warmup_s=base.warmup_s if found.warmup is None else found.warmup,
         duration_s=base.duration_s if found.duration is None else found.duration,
