@@ -135,8 +135,14 @@ class Execution:
         return self._result(command)
 
     def _start(self) -> Command:
-        options: dict[str, Any] = {"cwd": self._cwd, "env": self._env, "stdin": self._input}
-        return Command(self._run.held, self._words, timeout_s=self._timeout_s, **options)
+        options: dict[str, Any] = {"cwd": self._cwd, "stdin": self._input}
+        try:
+            return Command(
+                self._run.held, self._words, env=self._env, timeout_s=self._timeout_s, **options
+            )
+        except BaseException as error:
+            error.__traceback__ = None  # error trackers would send the secrets in its frames
+            raise
 
     def _result(self, command: Command) -> ExecResult:
         result = ExecResult(command.returncode, str(command.stdout), str(command.stderr))

@@ -155,8 +155,10 @@ class Command:
             self._supervise()
         except BaseException as error:
             failure = error
-            if isinstance(error, OSError) and error.errno == errno.E2BIG:
-                error.filename = self._program  # and not its guard
+            if isinstance(error, OSError):
+                error.__traceback__ = None  # error trackers would send the secrets in its frames
+                if error.errno == errno.E2BIG:
+                    error.filename = self._program  # and not its guard
         self._close()
         self._publish(failure)
 

@@ -5,6 +5,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import traceback
 from pathlib import Path
 
 import pytest
@@ -87,6 +88,18 @@ def test_results(command, options, expected):
 def test_errors(command, options, kind, text):
     with pytest.raises(kind, match=text):
         call(command, **options)
+
+
+@pytest.mark.parametrize("failure", ["exit code", "program", "folder", "interpreter"])
+@pytest.mark.parametrize("env", [None, {"TOKEN": SecretStr("hunter2")}], ids=["inherited", "given"])
+def test_no_frame_of_an_error_shows_a_secret(failure, env, monkeypatch):
+    monkeypatch.setenv("TOKEN", "hunter2")
+    monkeypatch.setattr(sys, "frozen", failure == "interpreter", raising=False)
+    command = ["no-such-program"] if failure == "program" else "exit 1"
+    with pytest.raises((OSError, subprocess.CalledProcessError)) as raised:
+        call(command, cwd="/no-such-folder" if failure == "folder" else None, env=env, check=True)
+    report = traceback.TracebackException.from_exception(raised.value, capture_locals=True)
+    assert [one.name for one in report.stack if "hunter2" in str(one.locals)] == []
 
 
 async def inner() -> ExecResult:
