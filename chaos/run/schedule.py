@@ -58,6 +58,14 @@ class Spec:
     parts: tuple[tuple[str, str], ...]
 
 
+def not_injected(text: str, faults: Sequence[str]) -> list[str]:
+    """Return the nemeses that `--nemesis` names, but that are part of none of these faults."""
+    parts = [part for fault in faults for part in fault.split("+")]
+    seen = {*parts, *(part.partition(":")[0] for part in parts)}
+    specs = [] if text.strip() == "all" else parse_specs(text)
+    return sorted({Part(*one, seed=0).name for spec in specs for one in spec.parts} - seen)
+
+
 def steered(specs: Sequence[Spec]) -> bool:
     """Return whether a nemesis needs nodes whose disks and clocks the harness controls."""
     return any(NEMESES[name].steers for spec in specs for name, _ in spec.parts)
@@ -94,7 +102,7 @@ def parse_specs(text: str, lacks: Collection[str] = ()) -> list[Spec]:
     ]
     for name in (name for spec in specs for name, _ in spec.parts):
         if missing := NEMESES[name].needs & {*lacks}:
-            raise ScheduleError(f"{name} needs what this run has not: {', '.join(sorted(missing))}")
+            raise ScheduleError(f"{name} cannot run without: {', '.join(sorted(missing))}")
     return specs
 
 

@@ -12,6 +12,7 @@ from rich.text import Text
 from chaos.histories.verdicts import STYLES, VERDICT_STYLE, word
 from chaos.run.judge import Judgement, count
 from chaos.run.runner import Run, RunOptions, RunRecord
+from chaos.run.schedule import not_injected
 from chaos.run.subject import cluster_of, faults_of, faults_seen, work_of
 from coord.common.escapes import escape_line
 from coord.common.terminal.layout import Printer
@@ -123,6 +124,8 @@ def show_summary(console: Console, record: RunRecord, judgement: Judgement, repl
         printer.line(f"tasks: {last.completed:,} completed; leases lost: {last.lost_leases:,}")
     if record.deployed is not None:
         printer.line(f"observed: {faults_seen(record)}")
+    elif missed := not_injected(record.options.nemesis, [one.name for one in record.faults]):
+        printer.line(f"warning: the run ended before it injected {', '.join(missed)}")
     printer.line(f"tested: {cluster_of(record)}")
     printer.line(f"report: {record.options.out / 'report.html'}")
     printer.line(f"replay: {replay}")

@@ -21,8 +21,14 @@ _MOUNT_OPTIONS = "loop,commit=300,noauto_da_alloc,noinit_itable"
 _MAX_COPIES = 20
 
 
+def _mkfs() -> str:
+    """Also search the system's folders, which cron leaves out of PATH."""
+    folders = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin"])
+    return shutil.which("mkfs.ext4", path=folders) or "mkfs.ext4"
+
+
 def can_mount_images() -> bool:
-    has_tools = all(map(shutil.which, ("mkfs.ext4", "mount", "flock")))
+    has_tools = all(map(shutil.which, (_mkfs(), "mount", "flock")))
     return os.geteuid() == 0 and Path("/dev/loop-control").exists() and has_tools
 
 
@@ -40,7 +46,7 @@ class DiskImage:
     def create(self) -> None:
         """Format and mount a new image."""
         self.mount_point.mkdir(parents=True)
-        _run(*self._lock, "mkfs.ext4", "-q", "-J", "size=16", self._file, _SIZE)
+        _run(*self._lock, _mkfs(), "-q", "-J", "size=16", self._file, _SIZE)
         self._mount()
 
     def cut_power(self) -> None:

@@ -179,7 +179,7 @@ def test_a_default_run_outlasts_the_default_lease_twice(seed: int) -> None:
         ("--cluster 127.0.0.1:1 --worker w", "--worker applies only to"),
         ("--cluster 127.0.0.1:1 --nemesis kill", "--nemesis applies only to"),
         ("--cluster 127.0.0.1:1 --workload journal", "journal starts its own workers"),
-        ("--workload agents --nemesis agent-partition", "has not: --worker"),
+        ("--workload agents --nemesis agent-partition", "without: --worker"),
         ("--hold 4:3", "--hold takes MIN:MAX"),
     ],
 )

@@ -372,7 +372,7 @@ def test_what_nemeses_need_is_known_before_the_run() -> None:
     assert not steered(parse_specs("kill,partition+pause"))
     assert steered(parse_specs("kill,pause+wall-jump"))
     assert settings_for(parse_specs("kill,snapshots"))["snapshot_entries"] == 100
-    with pytest.raises(ScheduleError, match="delay needs what this run has not: delay"):
+    with pytest.raises(ScheduleError, match="delay cannot run without: delay"):
         parse_specs("kill+delay", {"delay"})
     names = {name for spec in parse_specs("all", {"agents", "loss"}) for name, _ in spec.parts}
     of_agents = {"agent-kill", "agent-drain", "agent-zombie", "agent-partition"}

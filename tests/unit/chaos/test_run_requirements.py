@@ -8,6 +8,8 @@ from typer.testing import CliRunner
 
 from chaos.cli import app
 from chaos.commands.matrix import cells_of
+from chaos.run.schedule import not_injected
+from chaos.testbed.disk_image import DISK_IMAGES, can_mount_images
 from chaos.testbed.network import NetworkError, ProxyNetwork
 from tests.support.ports import free_chaos_base_port
 
@@ -25,6 +27,19 @@ def test_an_impossible_run_is_rejected(monkeypatch, options, message):
     result = CliRunner().invoke(app, ["run", *options.split()])
     assert result.exit_code == 2
     assert message in result.output
+
+
+@pytest.mark.skipif(not can_mount_images(), reason=f"needs {DISK_IMAGES}")
+def test_disk_images_work_with_the_path_of_cron(monkeypatch):
+    monkeypatch.setenv("PATH", "/usr/bin:/bin")
+    assert can_mount_images()
+
+
+def test_a_named_fault_that_never_happened_is_reported():
+    happened = ["snapshots+kill:leader"]
+    assert not_injected("kill,snapshots", happened) == []
+    assert not_injected("kill:all,fs-power-cut+snapshots", happened) == ["fs-power-cut", "kill:all"]
+    assert not_injected("all", happened) == not_injected("none", []) == []
 
 
 def test_all_omits_disk_images_without_root(monkeypatch):
