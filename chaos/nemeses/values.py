@@ -50,6 +50,7 @@ class ValueDamage(Nemesis):
         victim = self.cluster.node_ids[-1]
         await self.cluster.kill(victim)
         await asyncio.to_thread(self._damage, self.cluster.data_directory(victim) / "values")
+        await self.cluster.sync_disk(victim)
         await self.cluster.start(victim)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LEADS_WITHIN_S):
