@@ -161,6 +161,7 @@ def _open(
         meta = store.latest()
         if meta is not None:
             store.confirm(meta)
+        snapshot_bytes = store.size(meta) if meta else 0
         log = recover_log(
             directory.wal_directory,
             wal.take_recovered(),
@@ -185,6 +186,7 @@ def _open(
         entries=log.entries,
         reset=log.reset,
         commit_index=log.commit_index,
+        snapshot_bytes=snapshot_bytes,
         term=vote.term,
         voted_for=vote.voted_for,
         snapshot=meta,

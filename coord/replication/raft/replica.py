@@ -102,7 +102,7 @@ class Replica:
             context,
             machine,
             worker,
-            boot.snapshot,
+            boot,
             self.state_check.state_replaced,
             self._changes.settle,
         )

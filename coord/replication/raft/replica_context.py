@@ -61,7 +61,7 @@ class ReplicaContext:
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
         self.health = Health(self.log, self.engine, settings)
-        self.turns = SnapshotTurns(self_id)
+        self.turns = SnapshotTurns(self_id, max(settings.heartbeat_s, settings.idle_heartbeat_s))
         self.account = LeaderAccount(
             self.electorate, self.engine, self.connected, settings, ports.real_now
         )

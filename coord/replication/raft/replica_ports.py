@@ -78,6 +78,7 @@ class Boot:
     snapshot: SnapshotMeta | None
     join_state: JoinState = VOTES_ALREADY
     peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)
+    snapshot_bytes: int = 0
     read_log: ReadLog | None = None
 
 

@@ -75,6 +75,37 @@ def test_the_first_snapshot_of_a_long_log_waits_too(monkeypatch):
     assert Cluster().run(3) == ["n1"]
 
 
+def test_a_node_whose_next_snapshot_is_already_due_lets_the_others_go_first():
+    cluster, order = Cluster(), []
+    for _ in range(6):
+        order += cluster.run(3)
+        cluster.write(*[b"x"] * ENTRIES)
+        cluster.run(0.3)
+        cluster.finish(order[-1])
+    assert order == ["n1", "n2", "n3"] * 2
+
+
+def test_restarted_nodes_know_that_their_state_is_large():
+    cluster = Cluster()
+    while taking := cluster.run(3):
+        cluster.finish(*taking)
+    for change in RaftNode.stop, RaftNode.start:
+        for node in cluster.nodes.values():
+            change(node)
+        cluster.connect()
+    cluster.run(6)
+    cluster.write(*[b"x"] * ENTRIES)
+    assert len(cluster.run(3)) == 1
+
+
+def test_a_turn_lasts_from_one_slow_heartbeat_to_the_next():
+    follower = turns.SnapshotTurns("n2", heartbeat_s=1.5)
+    follower.named("n1", 0)
+    for now, may_begin in (0, False), (1.6, False), (10, True):
+        follower.tick(now, is_asking=True, leads=False)
+        assert follower.may_begin(now) == may_begin
+
+
 def test_a_small_state_needs_no_turn():
     assert Cluster(state_bytes=100).run(0.5) == ["n1", "n2", "n3"]
 

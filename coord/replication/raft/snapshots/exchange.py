@@ -13,6 +13,7 @@ from coord.replication.messages import Message
 from coord.replication.port import Role, StateMachine
 from coord.replication.raft.progress import LeaderProgress
 from coord.replication.raft.replica_context import ReplicaContext
+from coord.replication.raft.replica_ports import Boot
 from coord.replication.raft.snapshots.loading import load
 from coord.replication.raft.snapshots.lull import Lull
 from coord.replication.raft.snapshots.transfer import (
@@ -51,7 +52,7 @@ class SnapshotExchange:
         context: ReplicaContext,
         machine: StateMachine,
         worker: SnapshotWorker,
-        latest: SnapshotMeta | None,
+        boot: Boot,
         state_replaced: Callable[[int], None],
         settle: Callable[[], None],
     ) -> None:
@@ -69,7 +70,8 @@ class SnapshotExchange:
         self._worker = worker
         self._state_replaced = state_replaced
         self._settle = settle
-        self.latest = latest
+        self.latest = boot.snapshot
+        self._loaded_bytes = boot.snapshot_bytes  # of the last snapshot that it read or received
         self.wipe: Wipe | None = None
         self._compacted = (self._engine.commit_index, 0)  # index, and bytes of the log up to it
         self._values = SnapshotValues(machine, context.now)
@@ -106,7 +108,7 @@ class SnapshotExchange:
         is_free = self._is_free(now)
         is_wanted = is_free and self._is_wanted()
         estimate = self._taker.bytes_taken or self._log.size_bytes // LOG_PER_STATE
-        is_large = estimate >= SMALL_STATE_BYTES
+        is_large = max(estimate, self._loaded_bytes) >= SMALL_STATE_BYTES
         keeps_turn = self.is_taking and (is_large or self._turns.is_asking)
         is_asking = keeps_turn or (is_wanted and is_large)
         self._turns.tick(now, is_asking=is_asking, leads=leading is not None)
@@ -271,6 +273,8 @@ class SnapshotExchange:
 
     def _taken(self, meta: SnapshotMeta) -> None:
         self._succeeded()
+        self._turns.release()
+        self._loaded_bytes = 0  # the taker has a newer size
         self._values.published(meta.index, is_state=True)
         if self.latest is None or meta.index > self.latest.index:
             self.latest = meta
@@ -438,7 +442,7 @@ class SnapshotExchange:
                 base = (BASE_COMMAND, meta.index, meta.term)
                 self._log.reset_to(base, membership_of(meta, self._first))
             self._engine.snapshot_installed(meta.index)
-            self.latest = meta
+            self.latest, self._loaded_bytes = meta, self._receiver.size
             self._succeeded()
             self._note_compacted(meta.index)
             self._state_replaced(meta.index)
