@@ -10,6 +10,13 @@ from coord.common.lost_locks import LOST_LOCK
 
 HANDLER_RAISES: Final = "the handler raises"
 UNREADABLE: Final = "the code cannot read a recorded outcome"
+ROLL_BACK: Final = "Roll back the code, library or setting, or guard the change with ctx.patched"
+
+
+def split_advice(reason: str) -> tuple[str, str]:
+    """Return what stops the run, and the general advice at the end of the reason, or ""."""
+    obstacle, found, rest = reason.partition(f". {ROLL_BACK}")
+    return obstacle, found and ROLL_BACK + rest
 
 
 def keeping_helps(reason: str) -> bool:

@@ -16,8 +16,8 @@ from agentnode.replay.strict.judge import Difference, Keep
 from agentnode.replay.strict.records import Past, Stored, is_follow_up
 from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.tasks.recovery.rewinding import note_from
+from coord.common.remedies import ROLL_BACK
 
-_ROLL_BACK: Final = "Roll back the code, library or setting, or guard the change with ctx.patched"
 _IF_UNCHANGED: Final = (
     "If nothing has changed, the handler reads something outside a step that varies, such as the"
     " time, a random number, a field's default_factory or the order of a set, or it passes data"
@@ -79,7 +79,7 @@ def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
         site and f"The call is at {site}",
         _about_keep(difference),
         _IF_CLIENT if " of its object" in what else "",
-        _ROLL_BACK,
+        ROLL_BACK,
         _IF_RETRY if is_retry else _IF_UNCHANGED,
     ]
     return Change(". ".join(filter(None, sentences)), record, difference)

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from coord.common.records import NamedTuple
-from coord.common.remedies import remedy_for
+from coord.common.remedies import remedy_for, split_advice
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -135,6 +135,8 @@ def explain_task(
     found += _release(state, task, workers)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
+    if PARKED in reasons and (advice := split_advice(parked_reason(task))[1]):
+        summary += f" {advice}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
     held = tuple(blockers)
     return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
@@ -449,7 +451,8 @@ def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
         remedy = "it resumes on a worker like the one that began it"
     elif version := version_in(task.needs):
         remedy = f"it resumes once `coord deployment move` moves it off version {version!a}"
-    return PARKED, f"it is parked because {reason} (worker {worker or '(unnamed)'}); {remedy}"
+    obstacle = split_advice(reason)[0]
+    return PARKED, f"it is parked because {obstacle} (worker {worker or '(unnamed)'}); {remedy}"
 
 
 def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:

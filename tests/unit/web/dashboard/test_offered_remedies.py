@@ -96,6 +96,8 @@ async def test_a_parked_run_offers_only_the_decisions_that_continue_it(edit, off
             obstacle = (await tasks.get(task)).parked.partition(". ")[0]
             said = await coord(d, f"explain {task}")
             assert said.startswith(f"Task {task}: it is parked because {obstacle}")
+            if edit == "argument":
+                assert said.index("--keep`") < said.index("If nothing has changed")
             for text in said, await coord(d, f"get {task}"):
                 named = re.findall("`(coord .*?)`", text)
                 assert named == [f"coord task resolve {task} --keep"] * ("Keep" in offered)
