@@ -410,12 +410,14 @@ class Worker:
         """Wait for a handler that ignores its cancellation. It keeps its slot, and everybody can
         see that. One that has ended is not stuck while its last writes wait out an outage."""
         claim, event = held.claim, "handler ignores its cancellation and keeps its slot"
+        advice = {"remedy": "give its blocking calls a timeout, or use an async client or ctx.exec"}
         if held.has_handler_ended:
             await asyncio.wait({handler}, timeout=_LAST_WRITES_S)
             if handler.done():
                 return
             event = "handler has ended, but its cleanup has not finished and keeps its slot"
-        self._log.warning(event, **held.log_fields, type=claim.type)
+            advice = {}
+        self._log.warning(event, **held.log_fields, type=claim.type, **advice)
         self._stuck[held.key] = claim.task_id
         self._stuck_changed()
         try:

@@ -43,6 +43,7 @@ async def test_stuck_slots_are_shown_and_the_worker_is_started_anew(tmp_path: Pa
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
         async with agent(tmp_path, *run, "--restart-stuck-after", "4000") as process:
             await eventually(lambda: "keeps its slot" in process.log, 30)
+            assert "give its blocking calls a timeout" in process.log
             waiting = await client.tasks.submit(queue, type="quick")
             for _ in range(200):
                 (worker,) = await client.sessions.list(kind="worker")
