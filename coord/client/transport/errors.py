@@ -289,9 +289,12 @@ def from_status(code: int, message: str, details: bytes) -> CoordError:
 
 
 _OWN_MESSAGE = "message"  # the key in the metadata, where the text of an error is etcd's
+_FAILED_WRITE: Final = "Internal error from Core"  # from grpc.aio, for a write to a broken stream
 
 
 def _from_code(code: grpc.StatusCode, message: str, details: Sequence[bytes]) -> CoordError:
+    if code is grpc.StatusCode.INTERNAL and message == _FAILED_WRITE:
+        code, message = grpc.StatusCode.UNAVAILABLE, "connection closed"
     raw, message = message, own_words(message or code.name)
     info = _error_info(details)
     if info is not None:

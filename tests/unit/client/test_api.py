@@ -18,7 +18,7 @@ from coord.client import client as async_client
 from coord.client.sync import client as sync
 from coord.client.tasks.needs import NEEDS
 from coord.client.transport import errors
-from coord.client.transport.errors import from_reason, from_rpc_error
+from coord.client.transport.errors import from_reason, from_rpc_error, from_status
 from coord.client.transport.wording import not_connected, own_words
 from coord.client.types import TaskState
 from coord.pb import etcd_rpc_pb2, task_pb2
@@ -209,6 +209,14 @@ def test_what_the_wire_says_becomes_a_typed_error(
 )
 def test_what_others_say_is_told_in_own_words(theirs: str, ours: str) -> None:
     assert own_words(theirs) == ours
+
+
+def test_a_write_to_a_broken_stream_is_a_lost_connection() -> None:
+    internal = 13
+    error = from_status(internal, "Internal error from Core", b"")
+    assert "the connection to the node was lost" in str(error)
+    assert error.retryable
+    assert not from_status(internal, "another fault", b"").retryable
 
 
 @pytest.mark.parametrize(
