@@ -7,8 +7,6 @@ sees it. No method waits for anything.
 
 from __future__ import annotations
 
-import logging
-import re
 import threading
 from collections.abc import Callable
 from enum import StrEnum
@@ -53,10 +51,9 @@ def margin_s(time_s: float) -> float:
     return min(time_s / 10, _MAX_MARGIN_S)
 
 
-def loss_level(detail: str) -> int:
-    """Return the log level of a lost lease. Every hedge cancels a copy, so that is no warning."""
-    is_hedge = re.fullmatch(r"cancelled: its copy t\d+ finished first", detail)
-    return logging.INFO if is_hedge else logging.WARNING
+def is_cancellation(detail: str) -> bool:
+    """Return whether a lease has ended because its task was cancelled, which is no fault."""
+    return detail.partition(":")[0] == "cancelled"
 
 
 class CancelReason(StrEnum):

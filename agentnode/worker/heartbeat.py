@@ -33,7 +33,7 @@ from agentnode.base.held import (
     CancelReason,
     HeldTask,
     Report,
-    loss_level,
+    is_cancellation,
 )
 from agentnode.base.logs import get_logger
 from agentnode.base.outage import Outage
@@ -264,13 +264,11 @@ class Heartbeats:
             # The store answers the commit itself. Only its retries are pointless from here on.
             held.lost = True
             return
-        self._log.log(
-            loss_level(detail),
-            "lease lost",
-            **held.log_fields,
-            fencing_token=held.claim.fencing_token,
-            detail=detail,
-        )
+        facts = {**held.log_fields, "fencing_token": held.claim.fencing_token, "detail": detail}
+        if is_cancellation(detail):
+            self._log.info("task cancelled", **facts)
+        else:
+            self._log.warning("lease lost", **facts)
         held.cancel(CancelReason.LEASE_LOST, detail)
 
 

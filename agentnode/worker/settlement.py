@@ -24,7 +24,7 @@ from agentnode.base.held import (
     STOPPING_LEVEL,
     CancelReason,
     HeldTask,
-    loss_level,
+    is_cancellation,
 )
 from agentnode.base.outcome import (
     Done,
@@ -103,7 +103,8 @@ class Settlement:
             return Ending("task waits", facts={"waits_for": outcome.waits_for})
         if held.lost:
             detail = held.cancel_detail
-            return Ending(_DROPPED, loss_level(detail), {"reason": detail})
+            level = logging.INFO if is_cancellation(detail) else logging.WARNING
+            return Ending(_DROPPED, level, {"reason": detail})
         if held.was_signalled():
             await self._store_last_checkpoint(held)
             return await self.give_back(held, f"{CancelReason.DRAIN}: {SIGNALLED}")

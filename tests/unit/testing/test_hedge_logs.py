@@ -1,4 +1,4 @@
-"""A hedge that works as intended logs no warnings."""
+"""Cancellations, including those of a hedge, are not logged as faults."""
 
 import asyncio
 
@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from agentnode import Agent, Context
 
 
-async def test_only_other_cancellations_are_warnings(cluster):
+async def test_cancellations_log_no_warnings(cluster):
     agent = Agent()
 
     @agent.task(hedge_after_ms=30_000)
@@ -30,4 +30,8 @@ async def test_only_other_cancellations_are_warnings(cluster):
         await cluster.advance(seconds=1)
         await task.cancel("not needed")
         await cluster.advance(seconds=10)
-        assert warnings() == ["lease lost", "task dropped"]
+        assert warnings() == []
+    details = [one["detail"] for one in logs if one["event"] == "task cancelled"]
+    assert len(details) == 2
+    assert "finished first" in details[0]
+    assert "was cancelled" in details[1]
