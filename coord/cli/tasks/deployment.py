@@ -242,7 +242,9 @@ def _show(
         if found or not releases:
             rows = [_row(one) for one in found]
             cli.out.table(
-                _COLUMNS, rows, "no versions; workers declare one with Agent(version=...)"
+                _COLUMNS,
+                rows,
+                "no versions or releases; workers need Agent(version=...) or --pin-releases",
             )
         if releases:
             rows = [(one.name, _release_state(one), one.workers, one.runs) for one in releases]
