@@ -13,6 +13,7 @@ from coord.common.grpc_io import disable_fork_support, poll_in_place
 from coord.common.terminal.imports import without_collections
 
 _PRELOADED = {
+    "agentnode.offline.release_main": "agentnode.exports",
     "agentnode.releases.main": "agentnode.exports",
     "agentnode.runners.process_main": "agentnode.exports",
     "agentnode.worker.lease_keeper": "coord.client",

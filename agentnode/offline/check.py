@@ -14,13 +14,16 @@ from functools import partial
 from itertools import starmap
 from typing import Final
 
+from agentnode.errors import PermanentError
 from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
 from agentnode.interpreter.functions import place_of
+from agentnode.offline.in_release import Finding, Request, check_in_release
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
 from agentnode.ownership.declared import Declared
+from agentnode.releases.archive import UnusableError
 from agentnode.releases.preview import Fallbacks
 from agentnode.replay.choosing import shows_strict_rules
 from agentnode.replay.journal.lease_paths import portable
@@ -109,8 +112,8 @@ class Report(Runs):
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
     runs that are pinned to another version, or to a release with other source, unless that is in
-    `moved`. With `keep`, it also plans the decisions for the runs that would be parked. It never
-    writes."""
+    `moved`. If libraries have changed, such a release checks its own runs. With `keep`, it also
+    plans the decisions for the runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -121,6 +124,8 @@ class Check:
     keep: bool = False
     report: Report = field(default_factory=Report)
     fallbacks: Fallbacks = field(init=False)
+    # For each release that must check its own runs: their types and whether they are dead, by ID.
+    _deferred: dict[str, dict[str, tuple[str, bool]]] = field(default_factory=dict)
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
@@ -128,25 +133,70 @@ class Check:
         self.report.warnings += nondeterminism_warnings(self.registry)
         await self._check_strict_rules()
         is_moving = await self._check_owners()
-        total, running = await self._count(is_moving=is_moving), set[asyncio.Future[None]]()
+        total = await self._count(is_moving=is_moving)
 
-        async def until_at_most(count: int) -> None:
-            while len(running) > count:
-                done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
-                running.difference_update(done)
-                await asyncio.gather(*done)
-                checked = self.report.counts.total() + self.report.dead.counts.total()
-                on_progress(checked, max(checked, total))
+        def show_progress() -> None:
+            checked = self.report.counts.total() + self.report.dead.counts.total()
+            on_progress(checked, max(checked, total))
 
-        try:
-            async for job in self._jobs():
-                running.add(asyncio.ensure_future(job()))
-                await until_at_most(_CONCURRENT_RUNS - 1)
-            await until_at_most(0)
-        finally:
-            for one in running:
-                one.cancel()
+        await _run_all(self._jobs(), show_progress)
+        for release in self._deferred:
+            await self._check_in_release(release, show_progress)
         return self.report
+
+    async def run_as_release(
+        self, release: str, task_ids: Collection[str], on_finding: Callable[[Finding], None]
+    ) -> None:
+        """Check some runs of the release that the registry was imported from."""
+        self.fallbacks = Fallbacks(self.client, self.registry, loaded=release)
+
+        async def check(info: TaskInfo) -> None:
+            found, runs = await self._judge(info)
+            finding = Finding(
+                task_id=info.task_id,
+                verdict=found.verdict,
+                cause=found.cause,
+                is_dead=runs is self.report.dead,
+                plan=self.report.plans.pop(info.task_id, None),
+                excluded=self.report.excluded.pop(info.task_id, ""),
+            )
+            on_finding(finding)
+
+        await _run_all(
+            partial(check, one) async for one in self._tasks() if one.task_id in task_ids
+        )
+
+    async def _check_in_release(self, release: str, on_checked: Callable[[], None]) -> None:
+        report, left = self.report, self._deferred[release]
+        fallback = await self.fallbacks.of(release)
+        assert fallback.unpack is not None
+
+        def add(one: Finding) -> None:
+            found = Preview("behind", PINNED)
+            if one.verdict != "continue":
+                found = Preview(one.verdict, f"{PINNED}, and {fallback.changes}: {one.cause}")
+            runs = report.dead if one.is_dead else report
+            runs.add(one.task_id, left.pop(one.task_id)[0], found)
+            if one.plan is not None:
+                report.plans[one.task_id] = one.plan
+            if one.excluded:
+                report.excluded[one.task_id] = one.excluded
+            on_checked()
+
+        request = Request(
+            endpoints=list(self.client.endpoints),
+            release=release,
+            task_ids=set(left),
+            queues=self.queues,
+            timeout_s=self.timeout_s,
+            keep=self.keep,
+        )
+        try:
+            await check_in_release(fallback.unpack, request, add)
+        except (UnusableError, OSError, PermanentError) as error:
+            found = Preview("parked", f"{PINNED}. {_cannot_continue(release, str(error))}")
+            for task_id, (task_type, is_dead) in left.items():
+                (report.dead if is_dead else report).add(task_id, task_type, found)
 
     async def _check_strict_rules(self) -> None:
         report, is_strict = self.report, self.registry._strict
@@ -207,12 +257,16 @@ class Check:
                 total += info.ready + info.scheduled + info.claimed + info.suspended + info.dead
         return total
 
-    async def _jobs(self) -> AsyncIterator[_Job]:
+    async def _tasks(self) -> AsyncIterator[TaskInfo]:
         for queue in self.queues:
             with suppress(NotFoundError):  # a new queue, which `_count` has reported
                 async for info in unfinished_tasks(self.client, queue, with_dead=True):
                     if not self.types or info.spec.type in self.types:
-                        yield partial(self._check_task, info)
+                        yield info
+
+    async def _jobs(self) -> AsyncIterator[_Job]:
+        async for info in self._tasks():
+            yield partial(self._check_task, info)
         for name, agent in self.registry.mailboxes.items():
             spec = agent.spec
             if spec.queue in self.queues and (not self.types or spec.type in self.types):
@@ -220,6 +274,16 @@ class Check:
                     yield partial(self._check_state, task_id, spec.type)
 
     async def _check_task(self, info: TaskInfo) -> None:
+        is_pinned = info.claim.is_bound and info.release not in self.moved
+        if is_pinned and (await self.fallbacks.of(info.release)).unpack:
+            is_dead = TaskState(info.state) is TaskState.DEAD
+            self._deferred.setdefault(info.release, {})[info.task_id] = info.spec.type, is_dead
+        else:
+            found, runs = await self._judge(info)
+            runs.add(info.task_id, info.spec.type, found)
+
+    async def _judge(self, info: TaskInfo) -> tuple[Preview, Runs]:
+        """Return the verdict for a run, and where it counts."""
         version = pinned_version(info)
         runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
@@ -237,7 +301,7 @@ class Check:
                 found = await self._with_release(info, found)
         else:
             found, runs = await self._preview_retry(info)
-        runs.add(info.task_id, info.spec.type, found)
+        return found, runs
 
     async def _can_replay(self, pinned: str) -> bool:
         return pinned in self.moved or (await self.fallbacks.of(pinned)).is_local
@@ -269,20 +333,19 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        problem, is_local, changes = await self.fallbacks.of(info.release)
+        problem, is_local, changes, _ = await self.fallbacks.of(info.release)
         if is_local:
             return found  # the replay has used the release's own code
         if problem:
-            cause = f"{found.cause}. Its release {info.release} cannot continue it: {problem}"
-            return found._replace(cause=cause)
+            return found._replace(cause=f"{found.cause}. {_cannot_continue(info.release, problem)}")
         self.report.excluded.pop(info.task_id, None)
         if found.doubt:
             return Preview("undecided", found.doubt)
         if changes:
             return Preview(
                 "undecided",
-                f"{PINNED}, and libraries have changed: {changes}. Run this check with the new"
-                f" libraries in a checkout of release {info.release}",
+                f"{PINNED}, and libraries have changed: {changes}. To replay it, check its"
+                " application with COORD_RELEASE_KEY set",
             )
         return Preview("behind", found.cause.partition(". ")[0])
 
@@ -327,6 +390,30 @@ class Check:
             return Recording(claim, "ready").with_journal(found.journal[:1])
 
         self.report.add(task_id, task_type, await self._preview(state()))
+
+
+async def _run_all(jobs: AsyncIterator[_Job], on_done: Callable[[], None] = lambda: None) -> None:
+    running = set[asyncio.Future[None]]()
+
+    async def until_at_most(count: int) -> None:
+        while len(running) > count:
+            done, _ = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+            running.difference_update(done)
+            await asyncio.gather(*done)
+            on_done()
+
+    try:
+        async for job in jobs:
+            running.add(asyncio.ensure_future(job()))
+            await until_at_most(_CONCURRENT_RUNS - 1)
+        await until_at_most(0)
+    finally:
+        for one in running:
+            one.cancel()
+
+
+def _cannot_continue(release: str, problem: str) -> str:
+    return f"Its release {release} cannot continue it: {problem}"
 
 
 def _unreadable(error: Exception) -> Preview:

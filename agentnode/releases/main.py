@@ -22,8 +22,8 @@ from agentnode.base.logs import get_logger
 from agentnode.base.prerequisites import keep_existing_rates
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.process import ERROR, PLAN, SOURCE
 from agentnode.releases.source import is_installed
+from agentnode.releases.unpacking import ERROR, PLAN, SOURCE
 from agentnode.replay.journal.lease_paths import original_folders, outcome_filters, portable
 from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners import process_main
@@ -132,7 +132,7 @@ def _translate_paths(folder: Path, origins: dict[str, str], files: Sequence[str]
     outcome_filters.append(lambda one: _JSON_PATH.sub(adjusted, one) if one[:1] in b'"[{' else one)
 
 
-def _load(folder_name: str) -> Registry:
+def load_release(folder_name: str) -> Registry:
     folder = Path(folder_name)
     plan = json.loads((folder / PLAN).read_text(encoding="utf-8"))
     roots = [folder / SOURCE / one for one in plan["roots"]]
@@ -154,4 +154,4 @@ def _load(folder_name: str) -> Registry:
 
 if __name__ == "__main__":
     keep_existing_rates()
-    process_main.main(_load)
+    process_main.main(load_release)

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import os
+from collections.abc import Callable
 from contextlib import suppress
-from subprocess import DEVNULL
+from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.archive import Archive, UnusableError, pack, unverified, verified
-from agentnode.releases.own import OwnRelease, own_release
-from agentnode.releases.process import ReleaseProcess
+from agentnode.releases.own import own_release
 from agentnode.releases.source import Source
 from agentnode.releases.store import download
+from agentnode.releases.unpacking import unpack
 from coord.client import Client, PermissionDeniedError
 
 
@@ -25,14 +26,16 @@ class Fallback(NamedTuple):
     problem: str = ""  # why it could not start the release
     is_local: bool = False  # a pinned release has the local source, so its runs can be replayed
     changes: str = ""  # how the libraries differ from those of a pinned release
+    unpack: Callable[[Path], None] | None = None  # if its own code must show what those changes do
 
 
 class Fallbacks:
     """Judges each release once. It verifies signatures only if this process has the keys."""
 
-    def __init__(self, client: Client, registry: Registry) -> None:
+    def __init__(self, client: Client, registry: Registry, loaded: str = "") -> None:
+        """`loaded` is the release that `registry` was imported from, if any."""
         self._client, self._registry = client, registry
-        self._judged: dict[str, Fallback] = {}
+        self._judged: dict[str, Fallback] = {loaded: Fallback(is_local=True)} if loaded else {}
         self._digests: dict[tuple[str, ...], str] = {}
         self._lock = asyncio.Lock()
 
@@ -56,7 +59,7 @@ class Fallbacks:
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
             manifest = archive.manifest
             if manifest.is_pinned:
-                return await self._judge_pinned(archive, is_verified=bool(keys))
+                return self._judge_pinned(archive, is_verified=bool(keys))
             manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
@@ -64,8 +67,7 @@ class Fallbacks:
             return Fallback("it has the same source, so a setting may have changed")
         return Fallback()
 
-    async def _judge_pinned(self, archive: Archive, *, is_verified: bool) -> Fallback:
-        """Raises UnusableError if the release cannot be imported with changed libraries."""
+    def _judge_pinned(self, archive: Archive, *, is_verified: bool) -> Fallback:
         pinned = archive.manifest
         changes = ", ".join(pinned.changed_libraries())
         with suppress(LoadError):
@@ -75,7 +77,7 @@ class Fallbacks:
                 own.follow_paths()
                 return Fallback(is_local=True)
             if changes and is_verified and not set(local.types).isdisjoint(pinned.types):
-                await _try_import(archive, own)
+                return Fallback(changes=changes, unpack=partial(unpack, archive, own))
         return Fallback(changes=changes)
 
     def _own_digest(self, modules: tuple[str, ...]) -> str:
@@ -84,17 +86,3 @@ class Fallbacks:
             with suppress(LoadError, OSError):
                 self._digests[modules] = pack(Source(modules).files)[1]
         return self._digests[modules]
-
-
-async def _try_import(archive: Archive, own: OwnRelease) -> None:
-    """Start and stop a release's process, as a worker would. Raises UnusableError."""
-
-    async def load() -> Archive:
-        return archive
-
-    process = ReleaseProcess(load, own, os.getcwd(), kill_after_s=0, stdout=DEVNULL)
-    await asyncio.wait([process.started])
-    if not process.started.exception():  # otherwise it is already cleaning up
-        process.stop()
-    await asyncio.wait([process.running])
-    process.started.result()

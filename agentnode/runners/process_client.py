@@ -55,9 +55,8 @@ class HandlerProcess:
         idle_s: float = float("inf"),
         main: str = _MAIN,
         may_block: Callable[[HeldTask], bool] = lambda _: True,
-        stdout: int | None = None,
     ) -> None:
-        self._main, self._may_block, self._stdout = main, may_block, stdout
+        self._main, self._may_block = main, may_block
         self._has_loaded = asyncio.Event()
         self._load_failure = ""
         self.has_ended = False
@@ -185,7 +184,6 @@ class HandlerProcess:
                 *(sys.executable, *_COMMAND, self._main),
                 *(str(theirs.fileno()), str(their_feed.fileno()), reference, *logs.settings()),
                 stdin=asyncio.subprocess.PIPE,
-                stdout=self._stdout,
                 pass_fds=(theirs.fileno(), their_feed.fileno(), own_groups().fd),
                 start_new_session=True,
                 cwd=folder,

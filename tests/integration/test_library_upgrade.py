@@ -16,12 +16,19 @@ from tests.support.rpc import local_node
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 
 APP = """
+import os
 import provider
 from agentnode import Agent, Context
+from coord.client.sync import Client
 
 agent = Agent(strict=True)
 print("loading", flush=True)
-assert provider.VERSION < 3, "unknown option"
+version = provider.VERSION
+assert version != 3, "unknown option"
+if version == 4:
+    os._exit(7)
+if version == 5:
+    Client().kv.put("imported", b"")
 
 
 @agent.task()
@@ -35,6 +42,7 @@ async def whole(ctx: Context) -> None:
     await ctx.step(str, [provider.Usage(tokens=5), __file__])
     await ctx.wait("go")
 """
+EDITED = APP.replace("provider.VERSION", "0").replace("tokens=5", "tokens=6")
 PROVIDER = "import pydantic\nclass Usage(pydantic.BaseModel):\n    tokens: int\n"
 ADDED_FIELD = "    cached: int | None = None\n"
 
@@ -63,7 +71,9 @@ async def check(folder, env, *options):
     )
 
 
-async def test_check_finds_and_keeps_the_pinned_runs_that_an_upgrade_would_park(tmp_path):
+@pytest.fixture
+async def waiting(tmp_path):
+    """A client, and a run of each type that waits on version 1 of the library."""
     async with local_node() as node, Client(node.address) as client:
         folder, env = deploy(client, tmp_path / "old", 1)
         kinds = "dumped", "whole"
@@ -71,26 +81,44 @@ async def test_check_finds_and_keeps_the_pinned_runs_that_an_upgrade_would_park(
         async with agent(folder, "run", "app.py", "--pin-releases", env=env):
             for one in ids:
                 await reaches(client, one, lambda task: task.waits_for)
+        yield client, ids
 
-        edited = await check(*deploy(client, tmp_path / "edited", 1, f"{APP}# edited"))
-        assert "2 would stay on an earlier release" in edited.stdout
-        assert "To see a difference" not in edited.stdout
-        both = await check(*deploy(client, tmp_path / "both", 2, f"{APP}# edited"), "--output=json")
-        assert json.loads(both.stdout)["undecided"] == 2
-        assert "provider 1 is now 2" in both.stdout
-        adapted = await check(*deploy(client, tmp_path / "adapted", 3, APP.replace("< 3", "< 4")))
+
+@pytest.mark.parametrize(
+    ("app", "other"), [(APP, "continue"), (EDITED, "behind")], ids=["same", "edited"]
+)
+async def test_check_finds_and_keeps_the_runs_that_an_upgrade_would_park(
+    tmp_path, waiting, app, other
+):
+    client, ids = waiting
+    folder, env = deploy(client, tmp_path / "new", 2, app)
+    upgraded = await check(folder, env, "--output=json")
+    report = json.loads(upgraded.stdout)
+    (cause,) = [one for one in report["causes"] if one["verdict"] == "parked"]
+    assert (upgraded.returncode, cause["task_ids"], report[other]) == (1, ids[:1], 1)
+
+    assert (await check(folder, env, "--keep", "--yes")).returncode == 0
+    async with agent(folder, "run", "app.py", "--pin-releases", env=env):
+        for one in ids:
+            await client.tasks.signal(one, "go")
+            task = await reaches(client, one, lambda task: task.finished or task.parked)
+            assert (task.parked, task.result) == ("", b"null")
+
+
+async def test_check_says_why_it_has_not_replayed_a_release(tmp_path, waiting):
+    client, _ = waiting
+    edited = await check(*deploy(client, tmp_path / "edited", 1, EDITED))
+    assert "2 would stay on an earlier release" in edited.stdout
+    assert "To see a difference" not in edited.stdout
+
+    folder, env = deploy(client, tmp_path / "keyless", 2, EDITED)
+    keyless = await check(folder, {**env, "COORD_RELEASE_KEY": ""}, "--output=json")
+    assert json.loads(keyless.stdout)["undecided"] == 2
+    assert "provider 1 is now 2" in keyless.stdout
+
+    for version, problem in (3, "unknown option"), (4, "code 7"), (5, "write"):
+        adapted = await check(*deploy(client, tmp_path / str(version), version, EDITED))
         assert adapted.returncode == 1
         assert "2 would be parked" in adapted.stdout
-        assert "unknown option" in adapted.stdout
-
-        folder, env = deploy(client, tmp_path / "new", 2)
-        upgraded = await check(folder, env, "--output=json")
-        (cause,) = json.loads(upgraded.stdout)["causes"]
-        assert (upgraded.returncode, cause["verdict"], cause["task_ids"]) == (1, "parked", ids[:1])
-
-        assert (await check(folder, env, "--keep", "--yes")).returncode == 0
-        async with agent(folder, "run", "app.py", "--pin-releases", env=env):
-            for one in ids:
-                await client.tasks.signal(one, "go")
-                task = await reaches(client, one, lambda task: task.finished or task.parked)
-                assert (task.parked, task.result) == ("", b"null")
+        assert problem in adapted.stdout
+    assert await client.kv.get("imported") is None
