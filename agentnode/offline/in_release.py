@@ -4,6 +4,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +28,7 @@ from agentnode.workspace.disk import temporary_directory
 
 REQUEST: Final = "check.json"
 FINISHED: Final = b"\n"  # follows the last finding
-_COMMAND: Final = ("-P", "-m", "agentnode.offline.release_main")
+_COMMAND: Final = (sys.executable, "-P", "-m", "agentnode.offline.release_main")
 
 
 class Request(BaseModel):
@@ -66,7 +68,7 @@ async def check_in_release(
 
 async def _run(folder: Path, max_silence_s: float, on_finding: Callable[[Finding], None]) -> None:
     process = await asyncio.create_subprocess_exec(
-        sys.executable, *_COMMAND, folder, stdin=PIPE, stdout=PIPE, limit=MAX_LINE_BYTES
+        *_COMMAND, folder, start_new_session=True, stdin=PIPE, stdout=PIPE, limit=MAX_LINE_BYTES
     )
     assert process.stdout is not None
     try:
@@ -82,6 +84,6 @@ async def _run(folder: Path, max_silence_s: float, on_finding: Callable[[Finding
     except TimeoutError:
         raise UnusableError(f"its process was silent for {max_silence_s:.0f} s") from None
     finally:
-        with suppress(ProcessLookupError):
-            process.kill()
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGKILL)  # with whatever the application has started
         await process.wait()

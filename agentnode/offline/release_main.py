@@ -44,7 +44,6 @@ def main() -> None:
     identity.receive()
     with open(os.dup(1), "wb") as output, refusing_writes():
         os.dup2(2, 1)  # for what the application prints
-        os.register_at_fork(after_in_child=output.close)  # or the caller would wait for that child
         registry = load_release(folder)
         note_handlers(registry)
         with asyncio.Runner(loop_factory=new_loop) as runner:

@@ -13,6 +13,8 @@ from tests.architecture.test_import_arrows import module_name, modules_in
 EXEMPT = {
     "agentnode.base.identity": "a pipe from the parent process",
     "agentnode.hosting.predecessors": "/proc",
+    "agentnode.offline.in_release": "an error from its subprocess",
+    "agentnode.offline.release_main": "a request from the parent process",
     "agentnode.releases": "copies source byte for byte, and reads its own files",
     "agentnode.replay.journal.source": "hashes a module that Python has loaded",
     "agentnode.worker.load.meter": "/proc and /sys",
