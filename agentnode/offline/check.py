@@ -14,7 +14,6 @@ from functools import partial
 from itertools import starmap
 from typing import Final
 
-from agentnode.errors import PermanentError
 from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
 from agentnode.handler.registry import Registry
@@ -122,6 +121,7 @@ class Check:
     moved: Collection[str] = ()
     timeout_s: float = DEFAULT_TIMEOUT_S
     keep: bool = False
+    entry: str = ""  # the MODULE[:NAME] of the registry
     report: Report = field(default_factory=Report)
     fallbacks: Fallbacks = field(init=False)
     # For each release that must check its own runs: their types and whether they are dead, by ID.
@@ -129,7 +129,7 @@ class Check:
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
-        self.fallbacks = Fallbacks(self.client, self.registry)
+        self.fallbacks = Fallbacks(self.client, self.registry, self.entry)
         self.report.warnings += nondeterminism_warnings(self.registry)
         await self._check_strict_rules()
         is_moving = await self._check_owners()
@@ -193,7 +193,7 @@ class Check:
         )
         try:
             await check_in_release(fallback.unpack, request, add)
-        except (UnusableError, OSError, PermanentError) as error:
+        except UnusableError as error:
             found = Preview("parked", f"{PINNED}. {_cannot_continue(release, str(error))}")
             for task_id, (task_type, is_dead) in left.items():
                 (report.dead if is_dead else report).add(task_id, task_type, found)
@@ -274,8 +274,7 @@ class Check:
                     yield partial(self._check_state, task_id, spec.type)
 
     async def _check_task(self, info: TaskInfo) -> None:
-        is_pinned = info.claim.is_bound and info.release not in self.moved
-        if is_pinned and (await self.fallbacks.of(info.release)).unpack:
+        if await self._needs_release(info) and (await self.fallbacks.of(info.release)).unpack:
             is_dead = TaskState(info.state) is TaskState.DEAD
             self._deferred.setdefault(info.release, {})[info.task_id] = info.spec.type, is_dead
         else:
@@ -293,7 +292,7 @@ class Check:
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason
-        elif info.claim.is_bound and not await self._can_replay(info.release):
+        elif await self._needs_release(info):
             found = await self._with_release(info, Preview("parked", PINNED))
         elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))
@@ -303,8 +302,15 @@ class Check:
             found, runs = await self._preview_retry(info)
         return found, runs
 
-    async def _can_replay(self, pinned: str) -> bool:
-        return pinned in self.moved or (await self.fallbacks.of(pinned)).is_local
+    async def _needs_release(self, info: TaskInfo) -> bool:
+        """Return whether a worker would give the run to other code than this."""
+        if not info.claim.is_bound or info.release in self.moved:
+            return False
+        found = await self.fallbacks.of(info.release)
+        is_unknown = found.pinned is not None and found.pinned.lacks(
+            info.spec.queue, info.spec.type
+        )
+        return not (found.is_local or is_unknown)
 
     async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return what a retry of a dead run would do, and where that counts. It fails the check if
@@ -333,7 +339,7 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        problem, is_local, changes, _ = await self.fallbacks.of(info.release)
+        problem, is_local, changes, *_ = await self.fallbacks.of(info.release)
         if is_local:
             return found  # the replay has used the release's own code
         if problem:

@@ -72,7 +72,7 @@ async def check(
     """Preview a deploy, with the `options` of `Check`. Raises CoordError."""
     async with _client(endpoints) as client:
         with _progress() as on_progress:
-            report = await Check(registry, client, queues, **options).run(on_progress)
+            report = await Check(registry, client, queues, entry=module, **options).run(on_progress)
     has_passed = report.is_safe and not (strict and report.counts["undecided"])
     shown = text.check_text(report, queues, module), text.check_json(report, queues)
     return Answer(has_passed, *shown, report)

@@ -91,6 +91,9 @@ class Manifest:
     def name(self) -> str:
         return _name_of(self.encoded)
 
+    def lacks(self, queue: str, task_type: str) -> bool:
+        return task_type not in self.types or queue not in self.queues
+
     def is_related(self, other: Manifest) -> bool:
         """Return whether both are releases of one application. One deploy may rename either its
         entry point or all of its tasks."""

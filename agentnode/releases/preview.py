@@ -12,7 +12,7 @@ from typing import NamedTuple
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.archive import Archive, UnusableError, pack, unverified, verified
+from agentnode.releases.archive import Archive, Manifest, UnusableError, pack, unverified, verified
 from agentnode.releases.own import own_release
 from agentnode.releases.source import Source
 from agentnode.releases.store import download
@@ -27,14 +27,17 @@ class Fallback(NamedTuple):
     is_local: bool = False  # a pinned release has the local source, so its runs can be replayed
     changes: str = ""  # how the libraries differ from those of a pinned release
     unpack: Callable[[Path], None] | None = None  # if its own code must show what those changes do
+    pinned: Manifest | None = None
 
 
 class Fallbacks:
     """Judges each release once. It verifies signatures only if this process has the keys."""
 
-    def __init__(self, client: Client, registry: Registry, loaded: str = "") -> None:
-        """`loaded` is the release that `registry` was imported from, if any."""
-        self._client, self._registry = client, registry
+    def __init__(
+        self, client: Client, registry: Registry, entry: str = "", loaded: str = ""
+    ) -> None:
+        """`entry` is the module of `registry`, and `loaded` its release if it comes from one."""
+        self._client, self._registry, self._entry = client, registry, entry
         self._judged: dict[str, Fallback] = {loaded: Fallback(is_local=True)} if loaded else {}
         self._digests: dict[tuple[str, ...], str] = {}
         self._lock = asyncio.Lock()
@@ -59,7 +62,7 @@ class Fallbacks:
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
             manifest = archive.manifest
             if manifest.is_pinned:
-                return self._judge_pinned(archive, is_verified=bool(keys))
+                return self._judge_pinned(archive, is_verified=bool(keys))._replace(pinned=manifest)
             manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
@@ -71,12 +74,12 @@ class Fallbacks:
         pinned = archive.manifest
         changes = ", ".join(pinned.changed_libraries())
         with suppress(LoadError):
-            own = own_release(self._registry, pinned.queues, pinned.entry, pins=True)
+            own = own_release(self._registry, pinned.queues, self._entry or pinned.entry, pins=True)
             local = own.archive.manifest
             if (local.files, local.digest) == (pinned.files, pinned.digest):
                 own.follow_paths()
                 return Fallback(is_local=True)
-            if changes and is_verified and not set(local.types).isdisjoint(pinned.types):
+            if changes and is_verified and local.is_related(pinned):
                 return Fallback(changes=changes, unpack=partial(unpack, archive, own))
         return Fallback(changes=changes)
 

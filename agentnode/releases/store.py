@@ -70,7 +70,7 @@ class Store:
         with suppress(UnusableError):
             known = self._manifests.get(name)
             known = known or unverified(await download(self._client, name), name).manifest
-            return task_type not in known.types or queue not in known.queues
+            return known.lacks(queue, task_type)
         return False
 
     def offer_types_of(self, manifest: Manifest) -> None:

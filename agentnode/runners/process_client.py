@@ -196,7 +196,7 @@ class HandlerProcess:
             self._kill()
         identity.hand_over(self._process, self._target)
         self._leases = LeaseFeed(feed)
-        stack.callback(asyncio.create_task(_hang_up_at_exit(self._process, ours)).cancel)
+        stack.callback(asyncio.create_task(hang_up_at_exit(self._process, ours)).cancel)
         link = ours.dup()  # the transport closes it
         reader, self._writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
         stack.callback(self._writer.close)
@@ -230,7 +230,7 @@ class HandlerProcess:
         self._kill()
 
 
-async def _hang_up_at_exit(process: Process, link: socket.socket) -> None:
+async def hang_up_at_exit(process: Process, link: socket.socket) -> None:
     """End the input from a process that has exited. Its forked children keep the socket open."""
     await process.wait()
     with contextlib.suppress(OSError):

@@ -5,18 +5,22 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import AsyncExitStack, suppress
 
+import psutil
 import pytest
 
 from coord.client import Client
 from tests.integration.test_kept_releases import KEY, reaches
 from tests.support.agent_processes import agent
 from tests.support.rpc import local_node
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 
 APP = """
 import os
+import time
 import provider
 from agentnode import Agent, Context
 from coord.client.sync import Client
@@ -26,9 +30,13 @@ print("loading", flush=True)
 version = provider.VERSION
 assert version != 3, "unknown option"
 if version == 4:
-    os._exit(7)
+    os._exit(7) if os.fork() else time.sleep(600)
 if version == 5:
     Client().kv.put("imported", b"")
+if version == 6:
+    os.symlink(str(os.getpid()), "../importing")
+    while os.path.islink("../importing"):
+        time.sleep(0.05)
 
 
 @agent.task()
@@ -43,6 +51,7 @@ async def whole(ctx: Context) -> None:
     await ctx.wait("go")
 """
 EDITED = APP.replace("provider.VERSION", "0").replace("tokens=5", "tokens=6")
+EDITED = EDITED.replace("async def ", "async def renamed_")
 PROVIDER = "import pydantic\nclass Usage(pydantic.BaseModel):\n    tokens: int\n"
 ADDED_FIELD = "    cached: int | None = None\n"
 
@@ -73,15 +82,17 @@ async def check(folder, env, *options):
 
 @pytest.fixture
 async def waiting(tmp_path):
-    """A client, and a run of each type that waits on version 1 of the library."""
-    async with local_node() as node, Client(node.address) as client:
+    """A function that stops the cluster, a client, and two runs that wait on version 1."""
+    async with AsyncExitStack() as running:
+        node = await running.enter_async_context(local_node())
+        client = await running.enter_async_context(Client(node.address))
         folder, env = deploy(client, tmp_path / "old", 1)
         kinds = "dumped", "whole"
         ids = [(await client.tasks.submit("default", b"", type=one)).task_id for one in kinds]
         async with agent(folder, "run", "app.py", "--pin-releases", env=env):
             for one in ids:
                 await reaches(client, one, lambda task: task.waits_for)
-        yield client, ids
+        yield running.aclose, client, ids
 
 
 @pytest.mark.parametrize(
@@ -90,7 +101,7 @@ async def waiting(tmp_path):
 async def test_check_finds_and_keeps_the_runs_that_an_upgrade_would_park(
     tmp_path, waiting, app, other
 ):
-    client, ids = waiting
+    _, client, ids = waiting
     folder, env = deploy(client, tmp_path / "new", 2, app)
     upgraded = await check(folder, env, "--output=json")
     report = json.loads(upgraded.stdout)
@@ -106,7 +117,7 @@ async def test_check_finds_and_keeps_the_runs_that_an_upgrade_would_park(
 
 
 async def test_check_says_why_it_has_not_replayed_a_release(tmp_path, waiting):
-    client, _ = waiting
+    _, client, _ = waiting
     edited = await check(*deploy(client, tmp_path / "edited", 1, EDITED))
     assert "2 would stay on an earlier release" in edited.stdout
     assert "To see a difference" not in edited.stdout
@@ -122,3 +133,35 @@ async def test_check_says_why_it_has_not_replayed_a_release(tmp_path, waiting):
         assert "2 would be parked" in adapted.stdout
         assert problem in adapted.stdout
     assert await client.kv.get("imported") is None
+
+
+@pytest.mark.parametrize("lost", ["check", "cluster"])
+async def test_an_interrupted_check_gives_no_verdict_and_leaves_no_process(tmp_path, waiting, lost):
+    stop_cluster, client, _ = waiting
+    folder, env = deploy(client, tmp_path / "new", 6, EDITED)
+    importing = folder.parent / "importing"
+    checking = asyncio.create_task(check(folder, env))
+    await eventually(importing.is_symlink, 60)
+    release = psutil.Process(int(importing.readlink().name))
+    if lost == "check":
+        release.parent().kill()
+    else:
+        await stop_cluster()
+        importing.unlink()
+    done = await checking
+    assert (done.returncode, done.stdout) == (-9 if lost == "check" else 3, "loading\n")
+    with suppress(psutil.NoSuchProcess):
+        await eventually(lambda: release.status() == psutil.STATUS_ZOMBIE, 30)
+
+
+async def test_a_child_that_its_parents_release_lacks_is_checked_with_the_new_code(tmp_path):
+    call = 'ctx.call(TaskSpec("default", type="renamed_whole"))'
+    parent = "from coord.client import TaskSpec" + APP.replace('ctx.wait("go")', call)
+    async with local_node() as node, Client(node.address) as client:
+        folder, env = deploy(client, tmp_path / "old", 1, parent)
+        task = await client.tasks.submit("default", b"", type="whole")
+        async with agent(folder, "run", "app.py", "--pin-releases", env=env):
+            await reaches(client, task.task_id, lambda task: task.waits_for)
+        done = await check(*deploy(client, tmp_path / "new", 2, EDITED), "--output=json")
+        report = json.loads(done.stdout)
+        assert (done.returncode, report["behind"], report["continue"]) == (0, 1, 1)
