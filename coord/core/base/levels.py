@@ -124,8 +124,9 @@ new level. The level never goes down.
               tasks and schedules record a retry policy that equals the defaults;
               runs can be paused, and can register cleanups;
               runs are pinned to releases, and operators move them between releases
+    level 13  no new rules yet
 
-Levels up to 11 are released, so their rules must not change.
+Levels up to 12 are released, so their rules must not change.
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.
@@ -135,7 +136,7 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 12
+HIGHEST_LEVEL: Final = 13
 """The highest level that this build supports."""
 
 EXACT_RESTORE_LEVEL: Final = 10
