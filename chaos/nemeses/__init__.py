@@ -16,7 +16,7 @@ from chaos.nemeses.disks import (
 )
 from chaos.nemeses.leadership import Transfer
 from chaos.nemeses.members import Members
-from chaos.nemeses.network import Bandwidth, Delay, HalfOpen, Loss, Partition, Resets
+from chaos.nemeses.network import Bandwidth, ClientPort, Delay, HalfOpen, Loss, Partition, Resets
 from chaos.nemeses.processes import (
     Failover,
     Kill,
@@ -50,6 +50,7 @@ NEMESES: dict[str, type[Nemesis]] = {
         Bandwidth,
         Resets,
         HalfOpen,
+        ClientPort,
         Transfer,
         Members,
         Snapshots,

@@ -63,7 +63,7 @@ class SlowDisk(_FaultyDisk):
     async def begin(self) -> str:
         delay_ms = self.rng.choice([20, 100, 500])
         victims = await self._set(sync_delay_ms=delay_ms)
-        self.victims = None  # a slow leader may well keep leading
+        self.victims = None  # a leader hands over only after seconds of clearly slower syncs
         return f"syncs of {names(victims)} take {delay_ms} ms longer"
 
 

@@ -126,6 +126,29 @@ def _ring(nodes: list[str]) -> list[Cut]:
     ]
 
 
+class ClientPort(Nemesis):
+    """Block the client port of some nodes, as a firewall would, while replication keeps working.
+
+    The other nodes cannot connect to that port either, so a blocked leader can find out and hand
+    over. That takes longer than an election, so `victims` stays unknown."""
+
+    name: ClassVar[str] = "client-port"
+    variants: ClassVar[tuple[str, ...]] = TARGETS
+    often: ClassVar[tuple[str, ...]] = ("leader",)
+    hold_s: ClassVar[tuple[float, float]] = (12.0, 16.0)  # long enough for a handover
+    _blocked: Sequence[str] = ()
+
+    async def begin(self) -> str:
+        self._blocked = await pick(self.cluster, self.variant, self.rng)
+        for node_id in self._blocked:
+            await self.cluster.network.block_client_port(node_id)
+        return f"the client port of {names(self._blocked)} is blocked"
+
+    async def end(self) -> None:
+        for node_id in self._blocked:
+            await self.cluster.network.unblock_client_port(node_id)
+
+
 class _Slow(Nemesis):
     """A fault that degrades the links to and from some nodes in one respect."""
 

@@ -347,9 +347,11 @@ class ClusterUnderTest:
         self._signal(node_ids, signal.SIGCONT)
 
     async def heal(self) -> None:
-        """Clear all faults: restore links, disks and clocks, resume paused nodes, and restart those
-        that are down."""
+        """Clear all faults: restore links, ports, disks and clocks, resume paused nodes, and
+        restart those that are down."""
         self.links.clear()
+        for node_id in self.node_ids:
+            await self.network.unblock_client_port(node_id)
         self.resume(*self.node_ids)
         await self.hardware.heal()
         self.agents.heal()

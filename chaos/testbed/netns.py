@@ -12,6 +12,8 @@ each link:
   (`chaos.testbed.netem`) if the kernel has no netem.
 - A reset is `ss -K`.
 
+A blocked client port is a routing rule too, which drops the packets that arrive for that port.
+
 Connections do not know about faults: their packets are lost and sent again, as on a real network.
 """
 
@@ -71,6 +73,7 @@ class NamespaceNetwork(Network):
         self._shaped: dict[tuple[str, str], dict[str, KernelLink]] = {}
         self._emulator = NetworkEmulator(f"ct{self._tag}", self.links.rng)
         self._diverted: set[KernelLink] = set()
+        self._blocked: set[str] = set()
 
     async def open(self, pids: Pids) -> None:
         if reason := self.why_not():
@@ -89,6 +92,16 @@ class NamespaceNetwork(Network):
 
     def client_address(self, node_id: str) -> str:
         return f"{self.address(node_id)}:{CLIENT_PORT}"
+
+    async def block_client_port(self, node_id: str) -> None:
+        if node_id not in self._blocked:
+            self._client_port_rule("add", node_id)
+            self._blocked.add(node_id)
+
+    async def unblock_client_port(self, node_id: str) -> None:
+        if node_id in self._blocked:
+            self._client_port_rule("del", node_id)
+            self._blocked.remove(node_id)
 
     def direct_address(self, node_id: str) -> str:
         return f"{self._subnet}.{138 + self.node_ids.index(node_id)}:{CLIENT_PORT}"
@@ -129,6 +142,10 @@ class NamespaceNetwork(Network):
         _run("tc", *where, "qdisc", "del", "dev", device, "root", fine=True)
         if shaped:
             _run("tc", *where, "-batch", "-", told=_queue(device, shaped))
+
+    def _client_port_rule(self, verb: str, node_id: str) -> None:
+        where = ["-n", self.namespace(node_id), "rule", verb, "pref", CUT_PRIORITY]
+        _run("ip", *where, "to", self.address(node_id), "dport", str(CLIENT_PORT), "blackhole")
 
     def _divert(self, link: KernelLink, *, diverted: bool) -> None:
         """Send the link's packets through the network emulation, or directly again."""
@@ -198,6 +215,7 @@ class NamespaceNetwork(Network):
             subprocess.run(command, check=False, capture_output=True)
         self._shaped.clear()
         self._diverted.clear()
+        self._blocked.clear()
 
     def _veth(self, node_id: str) -> str:
         return f"cv{self._tag}{node_id}"

@@ -71,6 +71,15 @@ class Network(ABC):
     def client_address(self, node_id: str) -> str:
         """Return the node's client address, which is subject to network faults."""
 
+    @abstractmethod
+    async def block_client_port(self, node_id: str) -> None:
+        """Block the node's client address for clients and other nodes, including existing
+        connections. Its peer address and its direct address keep working."""
+
+    @abstractmethod
+    async def unblock_client_port(self, node_id: str) -> None:
+        """Undo `block_client_port`. This has no effect if the port is not blocked."""
+
     def direct_address(self, node_id: str) -> str:
         """Return an address of the node that bypasses network faults, for the harness."""
         return self.listening(node_id).client_address
@@ -103,7 +112,7 @@ class ProxyNetwork(Network):
             node_id: NodeLayout(node_id, base + i, base + PEER_OFFSET + i)
             for i, node_id in enumerate(node_ids)
         }
-        self._doors: list[Door] = []
+        self._doors: dict[int, Door] = {}  # by the node's own port
         self._client_ports: dict[str, int] = {}
         self._peer_ports: dict[str, int] = {}
 
@@ -120,7 +129,7 @@ class ProxyNetwork(Network):
             self._peer_ports[node_id] = await self._door(node_id, own.peer_port, caller)
 
     async def close(self) -> None:
-        await asyncio.gather(*(door.close() for door in self._doors))
+        await asyncio.gather(*(door.close() for door in self._doors.values()))
         self._doors.clear()
 
     def listening(self, node_id: str) -> NodeLayout:
@@ -135,11 +144,18 @@ class ProxyNetwork(Network):
     def client_address(self, node_id: str) -> str:
         return f"127.0.0.1:{self._client_ports[node_id]}"
 
+    async def block_client_port(self, node_id: str) -> None:
+        await self._doors[self._listening[node_id].client_port].block()
+
+    async def unblock_client_port(self, node_id: str) -> None:
+        if door := self._doors.get(self._listening[node_id].client_port):
+            await door.unblock()
+
     async def _door(self, node_id: str, target_port: int, name_source: Namer) -> int:
         port = target_port - NODE_OFFSET if self._has_fixed_ports else 0
         for one in (port, target_port) if port else ():
             if not port_is_free(one):
                 raise NetworkError(f"port {one} is already in use; choose another --base-port")
         door = Door(self.links, node_id, target_port, name_source)
-        self._doors.append(door)
+        self._doors[target_port] = door
         return await door.open(port)

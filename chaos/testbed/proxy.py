@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import socket
 from collections import deque
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field, replace
@@ -134,6 +135,7 @@ class Door:
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._closed = False
+        self._reservation: socket.socket | None = None  # holds the port while it is blocked
 
     async def open(self, port: int = 0) -> int:
         """Listen on a port, or on any free one if it is 0. Return the port."""
@@ -141,8 +143,26 @@ class Door:
         self.port = listening = int(self._server.sockets[0].getsockname()[1])
         return listening
 
+    async def block(self) -> None:
+        """Reset all connections and refuse new ones, like a firewall that rejects packets.
+
+        Unlike a cut link, this makes the TCP handshake itself fail."""
+        await self.close()
+        self._reservation = socket.socket()
+        self._reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self._reservation.bind((HOST, self.port))
+
+    async def unblock(self) -> None:
+        """Listen again, also after a `block` that was cancelled halfway."""
+        if self._closed:
+            await self.close()
+            self._closed = False
+            await self.open(self.port)
+
     async def close(self) -> None:
         self._closed = True
+        if self._reservation is not None:
+            self._reservation.close()
         if self._server is not None:
             await stop_listening(self._server)
         for task in tuple(self._tasks):
@@ -150,6 +170,7 @@ class Door:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         if self._server is not None:
             await self._server.wait_closed()
+            self._server = None
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._closed:

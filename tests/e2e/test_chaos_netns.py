@@ -19,7 +19,7 @@ from chaos.testbed.cluster import ClusterUnderTest
 from chaos.testbed.netns import NamespaceNetwork
 from chaos.testbed.proxy import CLEAR, Mode
 from chaos.testbed.socket_owner import CLIENTS
-from coord.client import Client
+from coord.client import Client, CoordError
 from tests.support.chaos_clusters import make, running, writes
 
 pytestmark = [
@@ -119,6 +119,20 @@ async def test_clients_can_be_cut_off(cluster: ClusterUnderTest) -> None:
     assert not await writes(cluster, 300)
     assert await cluster.roles(), "the harness still sees the nodes"
     cluster.links.clear()
+
+
+async def test_a_blocked_client_port_spares_replication(cluster: ClusterUnderTest) -> None:
+    async with cluster.client("connected", use_session=False, timeout_ms=60_000) as client:
+        await client.kv.put("k", b"v")
+        await make("client-port", "all", cluster).begin()
+        with pytest.raises(CoordError):
+            await client.kv.put("blocked", b"v", timeout_ms=300)
+        assert not await reaches(cluster, "n1", "n2", SILENCE_S)
+        direct = [cluster.network.direct_address(node_id) for node_id in cluster.node_ids]
+        async with Client(direct, use_session=False, timeout_ms=60_000) as harness:
+            assert await harness.kv.get("blocked") is None  # a linearizable read needs a majority
+        await cluster.heal()
+    await assert_apart(cluster)
 
 
 async def rate_limits(cluster: ClusterUnderTest, node_id: str) -> str:

@@ -121,6 +121,22 @@ async def test_a_refused_link_ends_connections_and_lets_no_new_one_pass(path: Pa
     writer.close()
 
 
+async def test_a_blocked_port_ends_connections_and_refuses_the_handshake(path: Path) -> None:
+    for _ in range(2):
+        reader, writer = await path.connect()
+        writer.write(b"a")
+        await arrives(reader, b"a")
+        await path.door.block()
+        await path.door.block()
+        with pytest.raises((ConnectionError, asyncio.IncompleteReadError)):
+            await asyncio.wait_for(reader.readexactly(1), SOON_S)
+        writer.close()
+        with pytest.raises(ConnectionRefusedError):
+            await path.connect()
+        await path.door.unblock()
+        await path.door.unblock()
+
+
 async def test_a_reset_ends_connections_and_new_ones_pass(path: Path) -> None:
     reader, writer = await path.connect()
     writer.write(b"a")
