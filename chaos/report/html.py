@@ -24,6 +24,7 @@ from chaos.report.promises import NO_MAJORITY, PROMISES, USER_CHECKS, WORKLOADS
 from chaos.run.judge import Judgement
 from chaos.run.runner import RunRecord
 from chaos.run.subject import cluster_of, faults_of, work_of
+from chaos.run.throughput import percent
 from chaos.testbed.commands import last_lines
 from coord.common.escapes import escape_line
 
@@ -224,13 +225,15 @@ def _faults(judgement: Judgement) -> str:
             f"{effect.fault.start_ns / 1e9:.1f} s",
             f"{(effect.fault.end_ns - effect.fault.start_ns) / 1e9:.1f} s",
             milliseconds(effect.unavailable_ms) if effect.unavailable_ms else "none",
+            percent(effect.throughput_share),
         )
         for effect in judgement.effects
     ]
     if not rows:
         return ""
-    head = ("fault", "what", "at", "lasted", "without writes")
-    return section("Faults", table(head, rows, numeric=(2, 3, 4)))
+    head = ("fault", "what", "at", "lasted", "without writes", "throughput left")
+    note = words("Throughput left is relative to the time without faults in this run.")
+    return section("Faults", table(head, rows, numeric=(2, 3, 4, 5)), note)
 
 
 def _logs(record: RunRecord) -> str:

@@ -20,6 +20,7 @@ from chaos.run.application_checks import application_checks
 from chaos.run.faults import Fault
 from chaos.run.runner import DeployedRecord, RunRecord
 from chaos.run.settle import WRITE_WITHIN_S
+from chaos.run.throughput import throughput_shares
 from chaos.testbed.commands import with_last_line
 from chaos.workloads import WORKLOADS
 
@@ -32,11 +33,13 @@ class FaultEffect:
     """The effect of a fault.
 
     `unavailable_ms` is the longest gap without a successful write between the beginning of the
-    fault and that of the next one. It is 0 if no gap was long enough to count.
+    fault and that of the next one. It is 0 if no gap was long enough to count. `throughput_share`
+    is the throughput during the fault relative to that without faults, if both are known.
     """
 
     fault: Fault
     unavailable_ms: int
+    throughput_share: float | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,9 +188,10 @@ def count(events: list[HistoryEvent]) -> dict[str, int]:
 def _effects(record: RunRecord) -> tuple[FaultEffect, ...]:
     ends = [*(fault.start_ns for fault in record.faults), record.load_ns[1]][1:]
     effects = []
-    for fault, until in zip(record.faults, ends, strict=True):
+    for fault, until, share in zip(record.faults, ends, throughput_shares(record), strict=True):
         gap_ms = record.probe.longest_gap_ms(fault.start_ns, until)
-        effects.append(FaultEffect(fault, round(gap_ms) if gap_ms > NOT_UNAVAILABLE_MS else 0))
+        unavailable_ms = round(gap_ms) if gap_ms > NOT_UNAVAILABLE_MS else 0
+        effects.append(FaultEffect(fault, unavailable_ms, share))
     return tuple(effects)
 
 
@@ -342,6 +346,7 @@ def as_json(judgement: Judgement, record: RunRecord, replay: str) -> dict[str, A
                 "end_ns": effect.fault.end_ns,
                 "unavailable_ms": effect.unavailable_ms,
                 "what": effect.fault.words,
+                "throughput_share": _rounded(effect.throughput_share),
             }
             for effect in judgement.effects
         ],

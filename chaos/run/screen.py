@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
+from statistics import median
 
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
@@ -14,6 +15,7 @@ from chaos.run.judge import Judgement, count
 from chaos.run.runner import Run, RunOptions, RunRecord
 from chaos.run.schedule import not_injected
 from chaos.run.subject import cluster_of, faults_of, faults_seen, work_of
+from chaos.run.throughput import percent
 from coord.common.escapes import escape_line
 from coord.common.terminal.layout import Printer
 
@@ -88,6 +90,22 @@ def _view(run: Run) -> RenderableType:
     )
 
 
+def _show_throughput(printer: Printer, judgement: Judgement) -> None:
+    """Print one row for each kind of fault, because a run may have hundreds of faults."""
+    shares: dict[str, list[float]] = {}
+    for effect in judgement.effects:
+        if effect.throughput_share is not None:
+            shares.setdefault(effect.fault.name, []).append(effect.throughput_share)
+    if shares:
+        printer.table(
+            ("fault", "measured", "median throughput left", "lowest"),
+            [
+                (name, len(found), percent(median(found)), percent(min(found)))
+                for name, found in shares.items()
+            ],
+        )
+
+
 def show_summary(console: Console, record: RunRecord, judgement: Judgement, replay: str) -> None:
     """Print one screen with the verdicts, the figures and any problems."""
     printer = Printer(STYLES)
@@ -110,6 +128,7 @@ def show_summary(console: Console, record: RunRecord, judgement: Judgement, repl
     for name, result in (*judgement.workloads.items(), *judgement.promises.items()):
         for anomaly in result.anomalies[:5]:
             printer.line(Text(escape_line(f"  {name}: {anomaly}"), style="red"))
+    _show_throughput(printer, judgement)
     found = judgement.availability
     hit = sum(effect.unavailable_ms > 0 for effect in judgement.effects)
     console.print(

@@ -6,11 +6,13 @@ import json
 from dataclasses import replace
 from html import escape
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from rich.console import Console
 
 from chaos.about import about_now
-from chaos.histories.history import EventType, HistoryEvent
+from chaos.histories.history import NEMESIS, EventType, HistoryEvent
 from chaos.histories.lateness import Lateness
 from chaos.histories.recorder import HungCall
 from chaos.histories.verdicts import Verdict
@@ -24,7 +26,10 @@ from chaos.run.faults import Fault
 from chaos.run.judge import as_json, judge
 from chaos.run.probe import Probe
 from chaos.run.runner import RunOptions, RunRecord
+from chaos.run.screen import show_summary
 from chaos.run.settle import CheckedAfter
+from chaos.run.survey import Activity
+from chaos.run.throughput import throughput_shares
 from chaos.testbed.cluster import UnexpectedEnd, last_words
 from chaos.workloads import WORKLOADS
 
@@ -73,6 +78,50 @@ def test_a_good_run_is_valid_and_its_gaps_are_measured(record: RunRecord) -> Non
     assert judgement.availability.longest_ms == 2_300
     assert judgement.availability.share == pytest.approx(0.78)
     assert judgement.counts["register"] == {"ops": 2, "ok": 2, "fail": 0, "info": 0}
+
+
+def writes(per_second: list[int], outcome: EventType = "ok") -> list[HistoryEvent]:
+    """A history with this many writes in each second."""
+    times = [second + n / count for second, count in enumerate(per_second) for n in range(count)]
+    return [event(0, kind, "write", 1, at_s) for at_s in times for kind in ("invoke", outcome)]
+
+
+def test_every_report_has_the_throughput_that_each_fault_left(
+    record: RunRecord, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    # The outage after the first fault, and the calls after the load, are not in the baseline.
+    record.events = writes([20, 20, 20, 20, 1, 0, 20, 20, 13, 20, 99])
+    judgement = judge(record)
+    faults = as_json(judgement, record, "")["faults"]
+    assert [one["throughput_share"] for one in faults] == [0.05, 0.65]
+    write_report(tmp_path / "r.html", record, judgement, "")
+    text = (tmp_path / "r.html").read_text(encoding="utf-8")
+    assert all(part in text for part in ("throughput left", ">5%<", ">65%<"))
+    record.faults[1].name = "kill:one"
+    show_summary(Console(), record, judgement, "")
+    assert "kill:one 2 35% 5%" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("outcome", ["fail", "info"])
+def test_only_successful_calls_are_throughput(record: RunRecord, outcome: EventType) -> None:
+    healed = replace(event(0, "ok", "kill:one", "over", 4.99), process=NEMESIS)
+    record.events = [*writes([10] * 4), *writes([0, 0, 0, 0, 10], outcome), healed]
+    assert throughput_shares(record) == [0, 0]
+
+
+def test_a_share_needs_work_without_faults_and_a_fault_under_load(record: RunRecord) -> None:
+    record.events = writes([0, 0, 0, 0, 10])
+    assert throughput_shares(record) == [None, None]
+    record.events, record.load_ns = writes([10] * 10), (0, 8 * SECOND)
+    assert throughput_shares(record) == [pytest.approx(1), None]
+
+
+def test_the_throughput_of_workers_counts_tasks_until_they_run_out(record: RunRecord) -> None:
+    totals = [10, 20, 30, 40, 45, 50, 50, 50, 50, 50]
+    samples = [Activity(int((n + 0.5) * SECOND), 0, 50 - k, k, 0) for n, k in enumerate(totals)]
+    record.options = replace(record.options, workloads=())
+    record.application = SimpleNamespace(activity=[Activity(0, 0, 50, 0, 0), *samples])
+    assert throughput_shares(record) == [pytest.approx(0.5), None]
 
 
 def test_results_have_the_agreed_keys(record: RunRecord) -> None:
