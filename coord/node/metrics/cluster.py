@@ -21,6 +21,11 @@ def _backup_age_s(node: Node) -> float | None:
     return max(0, node.backend.clock.wall_ms() - created_ms) / 1000 if created_ms else None
 
 
+def _backup_interval_s(node: Node) -> float:
+    of_peers_ms = max(node.peer_backup_intervals_ms.values(), default=0)
+    return (node.backend.backups.interval_ms or of_peers_ms) / 1000
+
+
 def _schedule_outcomes(node: Node) -> dict[LabelValues, float]:
     totals = schedule_tables(node.state).totals
     return {(outcome,): totals.get(outcome) or 0 for outcome in (STARTED, SKIPPED, MISSED)}
@@ -135,7 +140,14 @@ CLUSTER: Final[tuple[Family, ...]] = (
     ),
     Gauge(
         "coord_backup_interval_seconds",
-        "The interval between scheduled backups, or 0 without a schedule.",
-        lambda node: node.backend.backups.interval_ms / 1000,
+        "The interval between scheduled backups, or 0 without a schedule. A leader without backup "
+        "settings reports the longest interval of the other members.",
+        _backup_interval_s,
+    ),
+    Gauge(
+        "coord_token_expiry_timestamp_seconds",
+        "When the next API token expires that was issued for a week or more, and whose user is "
+        "enabled and has no later one. Absent if there is none.",
+        lambda node: node.token_expiry.unix_s,
     ),
 )

@@ -13,6 +13,7 @@ from typing import Final
 from prometheus_client import ProcessCollector
 from prometheus_client.samples import Sample
 
+from coord.node.metrics.backups import follow_backup_intervals
 from coord.node.metrics.cluster import CLUSTER
 from coord.node.metrics.families import Node
 from coord.node.metrics.groups import Column, GroupReader, Naming
@@ -51,9 +52,10 @@ class Exporter:
         self._count_leader(node.status)
 
     async def run(self) -> None:
-        """Sample the event loop's lag and collect for scrapes, until cancelled."""
+        """Take the background measurements and collect for scrapes, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._sample_lag())
+            group.create_task(follow_backup_intervals(self._node))
             group.create_task(self._collect_on_demand())
 
     async def scrape(self) -> bytes:
@@ -92,6 +94,8 @@ class Exporter:
         self._renderer.begin_scrape()
         node.status = node.backend.replicator.status()
         is_leader = node.status.role is Role.LEADER
+        if is_leader:
+            await node.token_expiry.refresh(lambda: node.state, node.status.term, pacer)
         parts: list[bytes] = []
         for family in (*NODE, *REQUESTS, *(CLUSTER if is_leader else ())):
             parts += await self._renderer.render(family, family.samples(node), pacer)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import ClassVar
 
@@ -12,6 +12,7 @@ from prometheus_client.utils import floatToGoString
 
 from coord.common import histogram
 from coord.core.state import State
+from coord.node.metrics.tokens import TokenExpiry
 from coord.node.rpc.call_counts import CallCounts
 from coord.node.rpc.services.context import Backend
 from coord.replication.port import ReplicaStatus
@@ -31,6 +32,8 @@ class Node:
     wal_syncs: histogram.Histogram | None = None
     free_disk_bytes: Callable[[], int] | None = None
     leader_changes: int = 0
+    token_expiry: TokenExpiry = field(default_factory=TokenExpiry)
+    peer_backup_intervals_ms: dict[str, int] = field(default_factory=dict)
 
     @property
     def state(self) -> State:

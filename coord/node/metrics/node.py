@@ -11,6 +11,7 @@ from coord.node.metrics.families import Counter, Durations, Family, Gauge, Label
 from coord.node.runtime.state_quota import Usage, is_limited
 from coord.replication.port import PeerProgress, Role
 from coord.security.bundle import ends_at, read_bundle
+from coord.security.chains import trust_path
 
 # These are exported as 0 while they are not raised. Any other alarm appears when it is raised.
 _ALARMS: Final = (
@@ -66,14 +67,20 @@ def _certificates(node: Node) -> dict[LabelValues, float]:
     if certificates is None:
         return {}
     pem = certificates.pem()
-    own, roots = _expiries(pem.certificate), _expiries(pem.roots)
-    # A chain is valid until its first link expires. During a rotation, the newest CA counts.
-    return {("node",): min(own), ("ca",): max(roots)}
+    own, ca = _expiries(pem.certificate, pem.roots)
+    return {("node",): own, ("ca",): ca}
 
 
 @lru_cache(maxsize=8)
-def _expiries(pem: bytes) -> tuple[float, ...]:
-    return tuple(ends_at(one).timestamp() for one in read_bundle(pem))
+def _expiries(certificate: bytes, roots: bytes) -> tuple[float, float]:
+    """Return when the node's chain and its newest CA expire.
+
+    A chain expires with the first certificate on its path to a trusted CA. After a rotation, it
+    also contains a short-lived cross-certificate from the old CA, which is not on that path."""
+    chain, trusted = [one.certificate for one in read_bundle(certificate)], read_bundle(roots)
+    path = trust_path(chain, [one.certificate for one in trusted]) or chain
+    own = min(one.not_valid_after_utc for one in chain if one in path)
+    return own.timestamp(), max(map(ends_at, trusted)).timestamp()
 
 
 NODE: Final[tuple[Family, ...]] = (
