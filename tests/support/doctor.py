@@ -15,11 +15,16 @@ from coord.cli.output import Format
 from coord.cli.remote import Remote
 
 
-async def findings_of(endpoints: str | None, **options: Any) -> list[str]:
-    """Return each finding as `STATUS CHECK NODE: MESSAGE`."""
+async def report_of(endpoints: str | None, **options: Any) -> Any:
+    """Return the output of `coord doctor -o json`."""
     with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.suppress(typer.Exit):
         await doctor(Remote(Common(endpoints, Format.JSON, **options)))
-    found = json.loads(out.getvalue())["findings"]
+    return json.loads(out.getvalue())
+
+
+async def findings_of(endpoints: str | None, **options: Any) -> list[str]:
+    """Return each finding as `STATUS CHECK NODE: MESSAGE`."""
+    found = (await report_of(endpoints, **options))["findings"]
     return ["{status} {check} {node}: {message}".format(**one) for one in found]
 
 

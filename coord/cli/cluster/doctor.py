@@ -11,13 +11,21 @@ from typing import Annotated, Final, TypeVar
 
 import typer
 
-from coord.cli.cluster.doctor_checks import Evidence, Finding, Missing, Status, examine
+from coord.cli.cluster.doctor_checks import (
+    MAX_SCHEDULES,
+    Evidence,
+    Finding,
+    Missing,
+    Status,
+    examine,
+)
 from coord.cli.cluster.status import with_true_versions
 from coord.cli.exits import REFUSED, UNREACHABLE, CommandError
 from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
 from coord.cli.unreachable import no_node_text
 from coord.client import Client
+from coord.client.auth_types import TokenInfo
 from coord.client.owned.unowned import unowned_data
 from coord.client.transport.errors import (
     CoordError,
@@ -30,6 +38,8 @@ from coord.common.terminal.text import counted
 T = TypeVar("T")
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
+_NOT_READER: Final = Missing("permission denied", "Run this as a user with the role `reader`.")
+_NOT_ADMIN: Final = Missing("permission denied", "Run this as an administrator.")
 
 
 def register(app: typer.Typer) -> None:
@@ -39,14 +49,19 @@ def register(app: typer.Typer) -> None:
 async def doctor(
     cli: Remote,
     strict: Annotated[
-        bool, typer.Option("--strict", help="Also exit with 1 on warnings and skipped checks.")
+        bool,
+        typer.Option(
+            "--strict",
+            help="Also exit with 1 on warnings and skipped checks, except a check of tokens that "
+            "you may not list.",
+        ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, alarms, disks, clocks, network delay, the leader's load, versions, certificates,
-    quotas, backups, the hold after a restore, and data that no declaration owns. Works without a
-    leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
+    tokens, quotas, backups, schedules, the hold after a restore, and data that no declaration owns.
+    Works without a leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -55,7 +70,9 @@ async def doctor(
         raise CommandError(no_node_text(cli.endpoints, error, advice), UNREACHABLE) from error
     findings = examine(evidence)
     tolerated = {Status.OK} if strict else {Status.OK, Status.WARNING, Status.SKIPPED}
-    passed = all(one.status in tolerated for one in findings)
+    # The role `reader` suffices for --strict, although it may not list tokens.
+    exempt = "tokens" if evidence.tokens is _NOT_ADMIN else None
+    passed = all(one.status in tolerated or one.check == exempt for one in findings)
     if cli.out.is_json:
         cli.out.json(
             {
@@ -81,18 +98,28 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             _or_missing(client.queues.list()),
             _or_missing(client.cluster.namespace_quota(credentials.namespace)),
         )
-        evidence.unowned = await _or_missing(unowned_data(client))
+        evidence.unowned, evidence.tokens, evidence.schedules = await asyncio.gather(
+            _or_missing(unowned_data(client)),
+            _or_missing(_tokens_of_enabled_users(client), _NOT_ADMIN),
+            _or_missing(client.schedules.list(limit=MAX_SCHEDULES)),
+        )
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
+        evidence.tokens = evidence.schedules = _NO_LEADER
     evidence.nodes = await diagnosing
     return evidence
 
 
-async def _or_missing(call: Awaitable[T]) -> T | Missing:
+async def _tokens_of_enabled_users(client: Client) -> list[TokenInfo]:
+    enabled = {one.name for one in await client.auth.list_users() if not one.disabled}
+    return [one for one in await client.auth.list_tokens() if one.user in enabled]
+
+
+async def _or_missing(call: Awaitable[T], denied: Missing = _NOT_READER) -> T | Missing:
     try:
         return await call
     except PermissionDeniedError:
-        return Missing("permission denied", "Run this as a user with the role `reader`.")
+        return denied
     except UnimplementedError:
         return Missing("the nodes run an older release", "Upgrade the nodes.")
     except CoordError as error:

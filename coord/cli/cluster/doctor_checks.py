@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
+import math
+import shlex
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -10,6 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from coord.cli.output import byte_count, duration
+from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
     ClusterStatus,
     FeatureLevel,
@@ -17,7 +20,9 @@ from coord.client.cluster_types import (
     NamespaceQuota,
     NodeDiagnosis,
 )
+from coord.client.schedules.types import Schedule
 from coord.client.types import QueueInfo, RetentionPolicy
+from coord.common.cron import CronError, calendar_of
 from coord.common.terminal.text import counted
 
 DAY_MS: Final = 86_400_000
@@ -32,7 +37,11 @@ NEARLY_FULL: Final = 0.8
 # The alert CoordLeaderSaturated has the same two thresholds.
 MAX_COMMIT_DELAY_MS: Final = 100
 MIN_RECENT_WRITES: Final = 100
-_MAX_QUEUES_SHOWN: Final = 10
+# The alert CoordTokenExpiresSoon and its metric have the same two thresholds.
+LONG_LIVED_TOKEN_MS: Final = 7 * DAY_MS
+TOKEN_WARNING_MS: Final = 3 * DAY_MS
+MAX_SCHEDULES: Final = 10_000
+_MAX_SHOWN: Final = 10
 _BACKUP_LEVEL: Final = 8
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
 _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
@@ -80,6 +89,8 @@ class Evidence:
     queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
     namespace: NamespaceQuota | Missing = _NOT_ASKED
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
+    tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
+    schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
 
     @property
     def reachable(self) -> list[MemberStatus]:
@@ -432,6 +443,42 @@ def _certificates(evidence: Evidence) -> Iterator[Result]:
     yield from _unmeasured(evidence, "CA expiry")
 
 
+def _tokens(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.tokens, Missing):
+        yield _skipped("token expiry", evidence.tokens)
+        return
+    last: dict[str, TokenInfo] = {}
+    for one in evidence.tokens:
+        if one.kind == "api":
+            last[one.user] = max(last.get(one.user, one), one, key=_token_end_ms)
+    expiring = [
+        one
+        for one in sorted(last.values(), key=_token_end_ms)
+        if one.expires_unix_ms - one.created_unix_ms >= LONG_LIVED_TOKEN_MS
+        and one.expires_unix_ms - evidence.now_ms < TOKEN_WARNING_MS
+    ]
+    for one in expiring[:_MAX_SHOWN]:
+        left_ms = one.expires_unix_ms - evidence.now_ms
+        when = f"expires in {duration(left_ms)}" if left_ms > 0 else "has expired"
+        days = (one.expires_unix_ms - one.created_unix_ms) // DAY_MS
+        roles = "".join(f" --role {shlex.quote(role)}" for role in one.roles)
+        yield Result(
+            Status.WARNING,
+            f"token {one.id} of user {one.user} {when}",
+            f"Run `coord token create --user {shlex.quote(one.user)}{roles} --ttl {days}d --out "
+            "FILE`, with the program's --namespace if it has one, and deploy the file. If the "
+            f"token is unused, run `coord token revoke {one.id}`.",
+        )
+    if (more := len(expiring) - _MAX_SHOWN) > 0:
+        message = f"expiring as well: {counted(more, 'token')}"
+        yield Result(Status.WARNING, message, "See `coord token list`.")
+    yield Result(Status.OK, "no long-lived token is about to expire without a replacement")
+
+
+def _token_end_ms(token: TokenInfo) -> float:
+    return token.expires_unix_ms or math.inf
+
+
 def _share(*uses: tuple[int, int]) -> float:
     """Return the largest share of a limit that is used. A limit of 0 is none."""
     return max((used / limit for used, limit in uses if limit), default=0.0)
@@ -504,7 +551,7 @@ def _dropped_events(queues: Sequence[QueueInfo]) -> Iterator[Result]:
         "`coord queue get` shows the cause. Once it is fixed, reset the count with `coord queue set"
         " --events-topic`."
     )
-    for one in [one for one in queues if one.events_dropped_total][:_MAX_QUEUES_SHOWN]:
+    for one in [one for one in queues if one.events_dropped_total][:_MAX_SHOWN]:
         dropped = counted(one.events_dropped_total, "event")
         yield Result(Status.WARNING, f"queue {one.queue} has dropped {dropped}", advice)
 
@@ -520,9 +567,9 @@ def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
         if used >= NEARLY_FULL:
             full.append((used, one.queue))
     advice = "Add workers, shorten retention, or raise the quota with `coord queue set`."
-    for used, name in sorted(full, reverse=True)[:_MAX_QUEUES_SHOWN]:
+    for used, name in sorted(full, reverse=True)[:_MAX_SHOWN]:
         yield Result(_grade(used >= 1), f"queue {name} uses {used:.0%} of its quota", advice)
-    if (more := len(full) - _MAX_QUEUES_SHOWN) > 0:
+    if (more := len(full) - _MAX_SHOWN) > 0:
         yield Result(Status.WARNING, f"nearly full as well: {counted(more, 'queue')}", advice)
 
 
@@ -573,6 +620,41 @@ def _ownership(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, "no chat, webhook endpoint, subscription or schedule is orphaned")
 
 
+def _schedules(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(schedules := evidence.schedules, Missing):
+        yield _skipped("schedules", schedules)
+        return
+    stuck = [one for one in schedules if _is_stuck(one, evidence.now_ms)]
+    for one in stuck[:_MAX_SHOWN]:
+        name = shlex.quote(one.name)
+        yield Result(
+            Status.WARNING,
+            f"schedule {one.name} is stuck in the future, because a leader's clock was ahead: its "
+            f"next run is in {duration(one.next_unix_ms[0] - evidence.now_ms)}",
+            f"Once the clocks are correct, note its settings with `coord schedule get {name}`, and "
+            f"run `coord schedule delete {name}`. Then restart a worker that declares it, or run "
+            f"`coord schedule put {name}` with those settings. Due times that ran early will run "
+            "again.",
+        )
+    if (more := len(stuck) - _MAX_SHOWN) > 0:
+        message = f"stuck as well: {counted(more, 'schedule')}"
+        yield Result(Status.WARNING, message, "See `coord schedule list`.")
+    scope = f" of the first {MAX_SCHEDULES:,}" if len(schedules) >= MAX_SCHEDULES else ""
+    yield Result(Status.OK, f"none{scope} is stuck in the future")
+
+
+def _is_stuck(schedule: Schedule, now_ms: int) -> bool:
+    """Return whether a schedule has already passed a due time that is still to come. The leader
+    never reports such a schedule as active, so those are fine even if our own clock is behind."""
+    if schedule.state not in ("waiting", "blocked") or not schedule.next_unix_ms:
+        return False
+    try:
+        calendar = calendar_of(schedule.cron, schedule.tz, schedule.every_ms)
+        return next(calendar.after(now_ms + SEVERE_SKEW_MS), math.inf) < schedule.next_unix_ms[0]
+    except CronError:  # this machine's tzdata lacks the zone
+        return False
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
     "hold": _hold,
@@ -586,7 +668,9 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "saturation": _saturation,
     "versions": _versions,
     "certificates": _certificates,
+    "tokens": _tokens,
     "quotas": _quotas,
     "backups": _backups,
     "ownership": _ownership,
+    "schedules": _schedules,
 }

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
+from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
     BackupStatus,
     ClusterStatus,
@@ -16,7 +18,7 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     ResourceUsage,
 )
-from coord.client.transport.errors import NotFoundError, UnimplementedError
+from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
 from tests.support.cli import Cli, make_member
 from tests.support.pages import Page
@@ -84,9 +86,28 @@ def committing(writes: int | None, p90_ms: int = 0) -> Evidence:
     return evidence(nodes=[leader, *others])
 
 
+def token(days_left: float, user: str = "shop", **changes: Any) -> TokenInfo:
+    made = TokenInfo("k1", "api", user, "", (), in_days(days_left - 30), in_days(days_left))
+    return replace(made, **changes)
+
+
+def schedule(next_in_days: float, **changes: Any) -> Any:
+    fields = {"name": "s", "state": "waiting", "cron": "0 3 * * *", "tz": "", "every_ms": 0}
+    return SimpleNamespace(**fields | changes, next_unix_ms=(in_days(next_in_days),))
+
+
 DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
 PLAIN = (make_member(1, role="leader"),)
 FAULTS = [
+    ("tokens", WARNING, "token k1 of user shop expires in 2 d", evidence(tokens=[token(2.9)])),
+    ("tokens", WARNING, "has expired", evidence(tokens=[token(-0.1), token(20, "other")])),
+    (
+        "tokens",
+        WARNING,
+        "token k1",
+        evidence(tokens=[token(1), token(1, id="child", created_unix_ms=NOW)]),
+    ),
+    ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
     (
         "ownership",
         Status.WARNING,
@@ -162,6 +183,12 @@ FAULTS = [
 HARMLESS = {
     "healthy": evidence(),
     "a busy leader that keeps up": committing(1_000_000, 100),
+    "a token with days to spare": evidence(tokens=[token(3.1)]),
+    "a login": evidence(tokens=[token(1, kind="login")]),
+    "a yearly schedule": evidence(schedules=[schedule(300, cron="0 0 1 1 *")]),
+    "a late schedule": evidence(schedules=[schedule(-1)]),
+    "a schedule that the leader finds on time": evidence(schedules=[schedule(40, state="active")]),
+    "an unknown time zone": evidence(schedules=[schedule(40, tz="Mars/Olympus")]),
     "a few slow writes": committing(99, 2_000),
     "a follower that reports no commit delay": evidence(node={"recent_writes": None}),
     "a manual backup": backed_up(last_unix_ms=in_days(-0.9), interval_ms=0),
@@ -208,6 +235,17 @@ def test_many_full_queues_are_summarized() -> None:
     assert "490 queues" in found[-1].message
 
 
+def test_many_tokens_and_schedules_are_summarized() -> None:
+    tokens = [token(1, f"user {n}", roles=("reader",)) for n in range(12)]
+    findings = examine(evidence(tokens=tokens, schedules=[schedule(40)] * 12))
+    found = [one for one in findings if one.status is WARNING]
+    assert "--user 'user 0' --role reader --ttl 30d" in found[0].advice
+    assert [one.message for one in found[10::11]] == [
+        "expiring as well: 2 tokens",
+        "stuck as well: 2 schedules",
+    ]
+
+
 def test_what_was_not_measured_is_never_reported_as_ok() -> None:
     findings = examine(evidence(nodes=Missing("permission denied", "Ask.")))
     for check in ("disk-sync", "disk-space", "clocks", "network", "saturation"):
@@ -237,6 +275,8 @@ def answering(cli: Cli, given: Evidence) -> None:
         "topics.list": [],
         "queues.task_types": [],
         "schedules.list": [],
+        "auth.list_users": [],
+        "auth.list_tokens": [],
     }
 
 
@@ -246,6 +286,9 @@ def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
 
     answering(cli, evidence())
     assert cli("doctor", "--strict").code == 0
+    cli.client.replies["auth.list_users"] = PermissionDeniedError("denied", "PERMISSION_DENIED")
+    assert "token expiry not checked: permission denied" in cli("doctor").out
+    assert cli("doctor", "--strict").code == 0, "the role reader suffices"
     cli.client.replies["cluster.diagnose"] = UnimplementedError("no such method", "UNIMPLEMENTED")
     assert "clock skew not checked: the nodes run an older release" in cli("doctor").out
     assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
