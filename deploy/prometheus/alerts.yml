@@ -203,6 +203,25 @@ groups:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires soon."
           runbook: docs/operations/alerts.md#coordcertificateexpiressoon
 
+  - name: coord-authentication
+    rules:
+      - alert: CoordTokenExpiresSoon
+        expr: min by (job) (coord_token_expiry_timestamp_seconds) - time() < 3 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A user's last token expires in {{ $value | humanizeDuration }}."
+          runbook: docs/operations/alerts.md#coordtokenexpiressoon
+
+      - alert: CoordAuthenticationFailing
+        # The range spans the five minutes for which Kubernetes delays a crashing pod's restart.
+        expr: sum by (job) (rate(coord_requests_total{reason="UNAUTHENTICATED"}[7m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Callers keep failing to authenticate."
+          runbook: docs/operations/alerts.md#coordauthenticationfailing
+
   - name: coord-work
     rules:
       - alert: CoordBacklogWithoutWorkers

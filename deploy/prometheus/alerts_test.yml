@@ -221,6 +221,60 @@ tests:
         eval_time: 13m
         exp_samples: [{labels: '{alertname="CoordCertificateExpiresSoon"}', value: 1}]
 
+  - name: CoordTokenExpiresSoon fires in the last three days, across a failover, until there is a new token
+    interval: 1m
+    input_series:
+      - {series: 'coord_token_expiry_timestamp_seconds{job="c", instance="n1"}', values: 260100x19 stale}
+      - {series: 'coord_token_expiry_timestamp_seconds{job="c", instance="n2"}', values: _x20 260100x10 2592000x5}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[24m]))
+        eval_time: 24m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{labels: '{alertname="CoordTokenExpiresSoon"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 33m
+        exp_samples: []
+
+  - name: CoordAuthenticationFailing fires while one program fails every five minutes
+    interval: 1m
+    input_series:
+      - {series: 'coord_requests_total{job="c", instance="n1", code="UNAUTHENTICATED", reason="UNAUTHENTICATED"}', values: 1x4 2x4 3x4 4x4 5x4 6x15}
+      - {series: 'coord_requests_total{job="c", instance="n1", code="OK"}', values: 0+60000x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CoordAuthenticationFailing"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: []
+
+  - name: two bursts of wrong passwords, or failures between nodes, are not failing callers
+    interval: 1m
+    input_series:
+      - {series: 'coord_requests_total{job="c", instance="n1", code="UNAUTHENTICATED", reason="UNAUTHENTICATED"}', values: 1x2 50x5 99x30}
+      - {series: 'coord_requests_total{job="c", instance="n1", code="UNAUTHENTICATED", reason="UNKNOWN_FORWARDER"}', values: 0+1x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: []
+
+  - name: CoordBackupOverdue fires while a node without backup settings leads
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_interval_seconds{job="c", instance="n1"}', values: 60x4 stale _x49 60x5}
+      - {series: 'coord_backup_age_seconds{job="c", instance="n1"}', values: 30x4 stale _x49 30x5}
+      - {series: 'coord_backup_interval_seconds{job="c", instance="n2"}', values: _x5 0 60x48 stale}
+      - {series: 'coord_backup_age_seconds{job="c", instance="n2"}', values: _x5 90+60x49 stale}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 57m
+        exp_samples: []
+
   - name: CoordBacklogWithoutWorkers fires across a failover
     interval: 1m
     input_series:

@@ -11,8 +11,15 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from coord.cli.cluster.doctor_checks import MAX_COMMIT_DELAY_MS, MIN_RECENT_WRITES
+from coord.cli.cluster.doctor_checks import (
+    DAY_MS,
+    LONG_LIVED_TOKEN_MS,
+    MAX_COMMIT_DELAY_MS,
+    MIN_RECENT_WRITES,
+    TOKEN_WARNING_MS,
+)
 from coord.common.histogram import BOUNDS_S
+from coord.node.metrics.tokens import LONG_LIVED_MS
 from coord.node.runtime.commit_delays import RECENT_S
 from scripts.lib import gen_grafana, gen_metric_docs
 from tests.support.pages import Page
@@ -57,6 +64,12 @@ def test_the_alert_and_the_doctor_agree_on_saturation() -> None:
     ]
     assert set(re.findall(r"\[(\w+)\]", query)) == {f"{RECENT_S // 60}m"}
     assert MAX_COMMIT_DELAY_MS / 1000 in BOUNDS_S, "within a bucket, quantiles are only estimates"
+
+
+def test_the_alert_and_the_doctor_agree_on_tokens() -> None:
+    (query,) = [rule["expr"] for rule in RULES if rule["alert"] == "CoordTokenExpiresSoon"]
+    assert query.endswith(f"< {TOKEN_WARNING_MS // DAY_MS} * 86400")
+    assert LONG_LIVED_TOKEN_MS == LONG_LIVED_MS
 
 
 def test_the_dashboard_is_up_to_date() -> None:
