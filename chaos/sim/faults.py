@@ -242,7 +242,7 @@ class FaultInjector:
         self._renewed.discard(node.node_id)
         self._founded.add(node.node_id)
 
-    # Single stores
+    # Single stores, the client port and the wall clock
 
     def _harm_store(self, fault: Fault) -> None:
         for node in self._nodes(fault):
@@ -250,6 +250,7 @@ class FaultInjector:
 
     _log_stalls = _values_stall = _values_full = _snapshots_stall = _harm_store
     _snapshots_full = _history_stalls = _history_fails = _harm_store
+    _log_slow = _port_blocked = _clock_wrong = _harm_store
 
     def _long_replay(self, fault: Fault) -> None:
         """Restart all nodes. The targets start first, but then apply nothing for a while."""

@@ -37,6 +37,7 @@ STORES = (
     "log_stalls", "values_stall", "values_full", "snapshots_stall", "snapshots_full",
     "history_stalls", "history_fails", "long_replay",
 )  # fmt: skip
+RELATIVE = ("log_slow", "port_blocked", "clock_wrong")  # seen only by comparing nodes
 EVERYTHING = (*KILLS, *LINKS, *LOAD, *DISKS, *TIMES, *POWER, "transfer")
 
 
@@ -122,9 +123,11 @@ PROFILES: dict[str, Profile] = {
                 storm_s=6.0, values=True, workflows=0.3, chunk_bytes=8_000),
         Profile("handover", (*STORES, "damage_value"), (20_000,), (100,), late=0.0, clients=2,
                 think_s=0.1, storm_s=12.0, values=True, workflows=0.3, chunk_bytes=8_000),
-        Profile("bad-stores", (*STORES, "disk_full", "kill_leader", "power_cut", "isolate", "reset",
-                "transfer"), (4_000, 20_000), (40, 120), late=0.1, clients=3, heal=0.6,
-                storm_s=12.0, values=True, workflows=0.3, chunk_bytes=8_000, lease_s=0.3),
+        Profile("sick-node", RELATIVE, (20_000,), (1_000_000,), late=0.0, clients=2, storm_s=20.0),
+        Profile("bad-stores", (*STORES, "log_slow", "port_blocked", "disk_full", "kill_leader",
+                "power_cut", "isolate", "reset", "transfer"), (4_000, 20_000), (40, 120), late=0.1,
+                clients=3, heal=0.6, storm_s=12.0, values=True, workflows=0.3, chunk_bytes=8_000,
+                lease_s=0.3),
         Profile("workflows", (*KILLS, *LINKS, *MEMBERS, *POWER, "transfer"), (600, 4_000),
                 (40, 120), late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
         Profile("children", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
@@ -178,6 +181,7 @@ PROFILES: dict[str, Profile] = {
                 (1_000_000,), late=0.5, twice=0.3, drift=False),
     )
 }  # fmt: skip
+SINGLE_FAULT = ("handover", "sick-node")  # profiles with one fault, which lasts until the healing
 MEMBERS_SHARE = 0.15  # share of the seeds
 SIZES_SHARE = 0.04
 VALUES_SHARE = 0.1
@@ -345,6 +349,7 @@ def _level_of(seed: int, nodes: int, profile: Profile) -> int:
         "operators",
         "run-locks",
         "schedules",
+        "sick-node",
         "topics",
         "watches",
     )
@@ -380,9 +385,10 @@ class _FaultWriter:
 
     def write(self) -> list[Fault]:
         rng = self.rng
-        if self.profile.name == "handover":  # one fault, which lasts until the healing
+        if self.profile.name in SINGLE_FAULT:
             nodes = rng.choice(((LEADER,), (LEADER,), self.plan.node_ids))
-            return [Fault(rng.uniform(2.5, 3.5), rng.choice(self.profile.kinds), nodes, 10.0)]
+            at_s, kind = rng.uniform(2.5, 3.5), rng.choice(self.profile.kinds)
+            return [Fault(at_s, kind, nodes, self.plan.storm_s)]
         while True:
             if self.profile.gap_s is None:
                 self.now_s += rng.choice((rng.uniform(0.001, 0.06), rng.uniform(0.05, 1.2)))
@@ -433,6 +439,8 @@ class _FaultWriter:
                 return rng.random()
             case "drift":
                 return rng.uniform(1 / MAX_RATE, MAX_RATE)
+            case "log_slow" | "port_blocked":
+                return rng.choice((4.0, 8.0))
             case "stall":
                 return rng.choice((0.1, 0.5, 2.0))
             case _:

@@ -24,7 +24,7 @@ from chaos.sim.links import SimNetwork
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
-from chaos.sim.plan import HARDENED, SimPlan
+from chaos.sim.plan import HARDENED, SINGLE_FAULT, SimPlan
 from chaos.sim.promises import Promises, history_digest
 from chaos.sim.timers import QuietClient, TimerChecks
 from chaos.sim.values import ValueChecks
@@ -123,7 +123,7 @@ class World:
         self.keys = KeyClients(self) if plan.profile == "watches" else None
         self.schedules = Deployers(self) if plan.profile == "schedules" else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
-        self._handover = HandoverChecks(self) if plan.profile == "handover" else None
+        self._handover = HandoverChecks(self) if plan.profile in SINGLE_FAULT else None
         self._timers = TimerChecks(self) if plan.profile == "quiet" else None
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
@@ -290,7 +290,7 @@ class World:
 
         def arrive() -> None:
             node = self.nodes[node_id]
-            if node.alive:
+            if self.port_is_open(node_id):
                 node.request(lambda service: action(service, reply))
             else:
                 reply(Outcome("elsewhere"))
@@ -307,6 +307,10 @@ class World:
             self.guard(self.invariants.votes_for, node.node_id, message["term"], node.node_id)
         self.guard(self.bounds.sends, node, message)
         return self.network.send(node.node_id, peer_id, message)
+
+    def port_is_open(self, node_id: str) -> bool:
+        node = self.nodes[node_id]
+        return node.alive and not node.store_faults.hits("port_blocked")
 
     def node_changed(self, node: SimNode) -> None:
         leads = node.leads()

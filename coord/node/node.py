@@ -21,6 +21,7 @@ from coord.node.diagnosis import MachineInspector
 from coord.node.disk_health import DiskReports
 from coord.node.exporting import make_exporter
 from coord.node.history.copier import Copier
+from coord.node.port_probes import probe_peers
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.rpc.server import RpcServer, ServerSettings
 from coord.node.runtime.cluster_clock import ClusterClock
@@ -164,6 +165,8 @@ class Node:
             replicator.on_fatal(self._on_fatal)
             replicator.on_role_change(self._on_role_change)
             await replicator.start()
+            if isinstance(replicator, PySyncObjReplicator):
+                self._compare_with_peers(replicator)
             await server.history.start()
             if isinstance(replicator, PySyncObjReplicator) and self.config.data_dir is not None:
                 reports = DiskReports(server, DiskSpace(self.config.data_dir).free_bytes)
@@ -173,6 +176,14 @@ class Node:
         except BaseException:
             await self._tear_down(0)
             raise
+
+    def _compare_with_peers(self, replicator: PySyncObjReplicator) -> None:
+        server, vitals = self.server, replicator.vitals
+        server.clock.peers = vitals.clock
+        server.history.may_expire = server.clock.is_checked
+        vitals.is_backing_up = lambda: server.backend.backups.running > 0
+        probing = probe_peers(replicator, vitals, self.config.election_timeout_ms / 1000)
+        self._watching.append(asyncio.create_task(probing, name="port-probes"))
 
     def _start_wiper(self) -> None:
         server, folder = self.server, self.config.data_dir

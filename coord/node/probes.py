@@ -16,7 +16,7 @@ import structlog
 
 from coord.common.ratelimit import LogLimiter
 from coord.replication.peers.transport import split_address, stop_listening
-from coord.replication.port import DiskFault, ReplicaStatus, Role
+from coord.replication.port import PORT_ALARM, DiskFault, ReplicaStatus, Role
 
 MAX_CONNECTIONS: Final = 64
 _MAX_REQUEST_BYTES: Final = 8_192
@@ -33,8 +33,11 @@ def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms
     """Return why a running node is not ready, or "" if it is. A rolling restart stops the next node
     as soon as this one is ready, so a ready node must vote and be up to date."""
     for fault in DiskFault:
-        if fault in status.alarms:
+        if fault in status.alarms and fault is not DiskFault.SLOW:
             return f"disk {fault.name.lower()}"
+    # A follower stays ready: its address may lead through a load balancer that waits for that.
+    if PORT_ALARM in status.alarms and status.role is Role.LEADER:
+        return "client port unreachable"
     if status.leader_id is None:
         return "no leader"
     if status.role is Role.LEARNER:

@@ -32,6 +32,8 @@ snapshot_ack    index, snapshot_term, offset (how much the receiver has), done
 values_wanted   the request for the values of some keys: request (its number), keys
 values          the sender's copies of the first of them: request, keys, values (nil: no copy)
 history         a request for a page of the run history, or the page: request, reply, data
+vitals          the sender's measurements (see `raft.vitals`): wall_ms, sync_us (0: unknown),
+                reached and blocked (the nodes whose client ports it can and cannot connect to)
 """
 
 from __future__ import annotations
@@ -115,6 +117,10 @@ def _is_values(value: object) -> bool:
     return type(value) is list and all(item is None or type(item) is bytes for item in value)
 
 
+def _is_node_ids(value: object) -> bool:
+    return type(value) is list and len(value) <= MAX_FOUNDERS and all(map(_is_text, value))
+
+
 def _is_founders(value: object) -> bool:
     return (
         type(value) is list
@@ -194,6 +200,12 @@ FIELDS: Mapping[str, Mapping[str, _Check]] = {
     "values": {"request": _is_number, "keys": _is_keys, "values": _is_values},
     "history": {"request": _is_number, "reply": _is_flag, "data": _is_bytes},
     "members": {"index": _is_number, "members": _is_members, "committed": _is_flag},
+    "vitals": {
+        "wall_ms": _is_number,
+        "sync_us": _is_number,
+        "reached": _is_node_ids,
+        "blocked": _is_node_ids,
+    },
     "behind": {"known": _is_number},
     "introduce": {"nonce": _is_number},
     "introduction": {

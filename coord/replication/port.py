@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from enum import StrEnum
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from coord.common.records import dataclass
 from coord.storage.values.front import Values
@@ -63,7 +63,12 @@ class DiskFault(StrEnum):
     FULL = "DISK_FULL"
     FAILING = "DISK_FAILING"
     STALLED = "DISK_STALLED"
+    SLOW = "DISK_SLOW"  # compared with a peer's
     LOW = "DISK_LOW"  # only a reason to hand over: the disk quota has its own alarm
+
+
+PORT_ALARM: Final = "CLIENT_PORT_UNREACHABLE"
+CLOCK_ALARM: Final = "CLOCK_WRONG"
 
 
 class WriteBlockedError(ReplicationError):
@@ -280,6 +285,7 @@ class ReplicaStatus:
     alarms: tuple[str, ...] = ()  # for operators: SNAPSHOT_FAILED, ...
     connected: tuple[str, ...] = ()  # peers that this node can send messages to
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
+    blocked: tuple[str, ...] = ()  # connected peers whose client port this node cannot reach
     epoch: str = ""  # see `coord.replication.epoch`
 
 

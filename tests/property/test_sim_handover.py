@@ -1,4 +1,4 @@
-"""Faults of single stores: leadership moves to a healthy node, and planted bugs are caught."""
+"""Faults of one store, port or clock: leadership moves to a healthy node, and planted bugs are caught."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ from typing import Any
 
 import pytest
 
-from chaos.sim.plan import LEADER, STORES, make_plan
+from chaos.sim.plan import LEADER, RELATIVE, STORES, make_plan
 from chaos.sim.runner import run_one
 from coord.replication.raft.following import Following
 from coord.replication.raft.health import Condition, Health
 from coord.replication.raft.leader_transfer import LeadershipTransfer
+from coord.replication.raft.vitals.clock import MajorityClock
+from coord.replication.raft.vitals.exchange import Vitals
+from coord.replication.raft.vitals.syncs import SyncTimes
 from coord.storage.values.scrub import Scrub
 from tests.support.sim import run_seed, told
 
@@ -24,7 +27,7 @@ DISKS = [
 
 
 def failure(kind: str, nodes: tuple[str, ...] = (LEADER,), seed: int = 0) -> str:
-    plan = make_plan(seed, profile="handover")
+    plan = make_plan(seed, profile="sick-node" if kind in RELATIVE else "handover")
     fault = replace(plan.faults[0], kind=kind, nodes=nodes)
     return run_one(replace(plan, faults=(fault,))).failure or ""
 
@@ -41,6 +44,36 @@ def test_a_leader_hands_over_unless_its_store_is_not_watched(
 
     monkeypatch.setattr(Health, "_fault_of", overlooking)
     assert "still leads" in failure(kind)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "bug", "caught"),
+    [
+        ("log_slow", (SyncTimes, "observe", lambda *_: None), "still leads"),
+        ("port_blocked", (Vitals, "blocked_peers", lambda _: []), "still leads"),
+        ("clock_wrong", (MajorityClock, "correct", lambda _, own_ms: own_ms), "a wrong clock"),
+    ],
+)
+def test_a_sick_leader_that_goes_unnoticed_is_caught(kind, bug, caught, monkeypatch):
+    assert failure(kind) == ""
+    monkeypatch.setattr(*bug)
+    assert caught in failure(kind)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "bug"),
+    [
+        ("log_slow", (SyncTimes, "is_slower_than", lambda self, _: self.at_least_s > 0.2)),
+        ("port_blocked", (Vitals, "reachable_peers", lambda _: set(ALL))),
+    ],
+)
+def test_a_handover_between_equally_sick_nodes_is_caught(kind, bug, monkeypatch):
+    assert failure(kind, ALL) == ""
+    monkeypatch.setattr(*bug)
+    monkeypatch.setattr(Following, "_add_condition", lambda self, reply: None)
+    assert "leadership moved" in failure(kind, ALL)
 
 
 @pytest.mark.long
@@ -65,7 +98,7 @@ def test_damage_that_no_scan_finds_is_caught(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("profile", ["handover", "bad-stores"])
+@pytest.mark.parametrize("profile", ["handover", "sick-node", "bad-stores"])
 @pytest.mark.parametrize("seed", range(10))
 def test_random_faults_of_stores(profile: str, seed: int) -> None:
     report = run_seed(seed, profile=profile, nodes=5 if seed % 3 == 0 else 3)

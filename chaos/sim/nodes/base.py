@@ -21,6 +21,8 @@ from coord.core.batch import Applied
 from coord.replication.port import Member
 
 TICK_S = 0.025
+FIRST_WALL_MS = 1_700_000_000_000
+CLOCK_ERROR_MS = 40 * 86_400_000
 Entry = tuple[bytes, int, int]  # command, index, term
 DIRECTORY = "/node"
 
@@ -34,6 +36,7 @@ class NodeWatcher(Protocol):
     """An observer of the nodes that also carries their messages."""
 
     def node_sends(self, node: SimNode, peer_id: str, message: dict[str, Any]) -> bool: ...
+    def port_is_open(self, node_id: str) -> bool: ...
     def node_changed(self, node: SimNode) -> None: ...
     def node_stamped(self, node: SimNode, data: bytes) -> None: ...
     def node_applied(
@@ -102,8 +105,9 @@ class SimNode(ABC):
         self.witnesses: set[str] = set()  # defects of the published engine that were seen in action
         self._rng = Random(f"node/{plan.seed}/{node_id}")
         rate = self._rng.uniform(0.98, 1.02) if plan.drift else 1.0
-        # A schedule would spend the whole run waiting for a clock that is minutes behind.
-        spread_s = 3 if plan.profile == "schedules" else 1_000
+        # A schedule would spend the whole run waiting for a clock that is minutes behind, and only
+        # clocks that agree can overrule a wrong one.
+        spread_s = 3 if plan.profile in ("schedules", "sick-node") else 1_000
         self.clock = NodeClock(clock, self._rng.uniform(0, spread_s), rate)
         self._sim_clock = clock
         self.scheduler = NodeScheduler(self)
@@ -217,7 +221,8 @@ class SimNode(ABC):
         return self.clock.now()
 
     def wall_ms(self) -> int:
-        return 1_700_000_000_000 + int(self.clock.now() * 1000)
+        error_ms = CLOCK_ERROR_MS if self.store_faults.hits("clock_wrong") else 0
+        return FIRST_WALL_MS + int(self.clock.now() * 1000) + error_ms
 
     def stamped(self, data: bytes) -> None:
         self.watcher.node_stamped(self, data)

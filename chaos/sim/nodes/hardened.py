@@ -32,6 +32,7 @@ from coord.replication.port import (
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import restore
+from coord.replication.raft.vitals.exchange import INTERVAL_S
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
@@ -40,6 +41,7 @@ from coord.storage.wal.vote import COPY_BYTES
 SEGMENT_BYTES = 4096
 DISK_RETRY_S = 0.2
 JOB_S = 0.0005
+SLOW_SYNC_S = 0.4
 LOG_MEMORY_BYTES = 24_000  # in runs with values
 SETTINGS = ReplicaSettings(snapshot_chunk_bytes=700, state_check_s=0.7)
 
@@ -140,6 +142,14 @@ class HardenedNode(SimNode):
         self.replica.health.watch("values", values.state, vital=True)
         self.replica.health.watch("snapshots", snapshots.state)
         self.replica.health.watch("history", self.store_faults.history)
+        self.service.clock.peers = self.replica.vitals.clock
+        self._probe_ports()
+
+    def _probe_ports(self) -> None:
+        if (replica := self.replica) is not None:
+            for peer_id in sorted(replica.context.connected):
+                replica.vitals.probed(peer_id, reached=self.watcher.port_is_open(peer_id))
+            self.later(INTERVAL_S, self._probe_ports)
 
     def _add_space_faults(self, snapshots: SnapshotStore) -> None:
         hits, begin = self.store_faults.hits, snapshots.begin
@@ -366,11 +376,14 @@ class HardenedNode(SimNode):
             return
         self._up().block_writes(None)
         delay_s = 0.0001 + (self.sync_delay_s - 0.0001) * self._rng.random()
-        self.later(delay_s, lambda: self.guard(lambda: self._sync(done)))
+        if self.store_faults.hits("log_slow"):
+            delay_s += SLOW_SYNC_S
+        began = self.now()
+        self.later(delay_s, lambda: self.guard(lambda: self._sync(done, began)))
 
-    def _sync(self, done: int) -> None:
+    def _sync(self, done: int, began: float) -> None:
         if self.store_faults.hits("log_stalls"):
-            self.later(STALL_STEP_S, lambda: self.guard(lambda: self._sync(done)))
+            self.later(STALL_STEP_S, lambda: self.guard(lambda: self._sync(done, began)))
             return
         assert self._storage is not None
         self._storage.writer.sync()
@@ -378,6 +391,7 @@ class HardenedNode(SimNode):
         if self._queue:
             self._writing = True
             self.later(0, self._write)
+        self._up().sync_took(self.now() - began, 0.0)
         self._up().synced(done)
 
     # For the checks

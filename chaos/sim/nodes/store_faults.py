@@ -1,4 +1,4 @@
-"""Faults that affect one store of a simulated node, while its other stores keep working."""
+"""Faults that affect one part of a simulated node, such as a store, while the rest keeps working."""
 
 from __future__ import annotations
 

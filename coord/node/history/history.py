@@ -51,6 +51,7 @@ class History(Part):
     ) -> None:
         self._machine = machine
         self._wall_ms = wall_ms
+        self.may_expire: Callable[[], bool] = lambda: True  # False while the clock is in doubt
         self._spare_bytes = spare_bytes
         self._in_memory = directory is None
         self._store = Store(directory)
@@ -233,7 +234,8 @@ class History(Part):
         batch = Batch(self._settings, state.revision, state.wall_ms, rows, gaps, sync=sync)
         batch.erasures = self._erasures(_ERASURES_AT_ONCE)
         if evict:
-            batch.allowed_bytes, batch.now_ms = self._allowed_bytes(), self._wall_ms()
+            batch.allowed_bytes = self._allowed_bytes()
+            batch.now_ms = self._wall_ms() if self.may_expire() else 0
             # Moving the runs of smaller consumers needs disk space, and older builds could not
             # complete a move that a crash has interrupted.
             has_space = self._spare_bytes() >= self._settings.budget_bytes // 8

@@ -13,6 +13,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import Protocol
+
+
+class PeerClocks(Protocol):
+    """See `coord.replication.raft.vitals.clock.MajorityClock`."""
+
+    def correct(self, own_ms: int) -> int: ...
+    def is_checked(self, own_ms: int) -> bool: ...
 
 
 class ClusterClock:
@@ -25,6 +33,7 @@ class ClusterClock:
     ) -> None:
         self._monotonic_ns = monotonic_ns
         self._wall_ns = wall_ns
+        self.peers: PeerClocks | None = None
         self._running = False
         self._last_stamp_ms = 0
         self._base_ms = 0
@@ -54,8 +63,23 @@ class ClusterClock:
         return self._base_ms + (self._monotonic_ns() - self._base_ns) // 1_000_000
 
     def wall_ms(self) -> int:
-        """Return Unix time, which is used only for people and calendars."""
+        """Return Unix time, for timestamps, calendars and the expiry of tokens and history. A
+        majority of the nodes overrules this machine's clock if that is far off."""
+        own_ms = self._wall_ns() // 1_000_000
+        return own_ms if self.peers is None else self.peers.correct(own_ms)
+
+    def machine_ms(self) -> int:
+        """Return the Unix time that this machine's clock shows, right or wrong."""
         return self._wall_ns() // 1_000_000
+
+    def is_checked(self) -> bool:
+        """Return False while a node that has just started waits for the time of its peers."""
+        return self.peers is None or self.peers.is_checked(self.machine_ms())
+
+    def machine_is_right(self) -> bool:
+        """Return whether code that reads this machine's clock directly may rely on it."""
+        own_ms = self.machine_ms()
+        return self.peers is None or (self.is_checked() and self.peers.correct(own_ms) == own_ms)
 
     def start(self) -> None:
         """Start the clock from the last stamp, because this node became leader."""

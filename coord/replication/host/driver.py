@@ -218,6 +218,11 @@ class ReplicaDriver:
             self._call(replica.synced, sequence)
         self._send_now()
 
+    def on_timed(self, took_s: float, lag_s: float) -> None:
+        """See `Replica.sync_took`."""
+        if (replica := self.active) is not None:
+            replica.sync_took(took_s, lag_s)
+
     def on_vote_stored(self, sequence: int) -> None:
         """Note that the vote written as `sequence` is durable."""
         if (replica := self.active) is not None:

@@ -28,6 +28,7 @@ class ProblemLog:
         self._snapshot_problem = ""  # as logged last
         self._value_problem = ""  # as logged last
         self._faults: Mapping[str, str] = {}  # as logged last
+        self._is_unreachable = self._clock_is_wrong = False  # as logged last
 
     def look_at(self, replica: Replica) -> None:
         """Report new problems. To be called at every tick."""
@@ -36,6 +37,35 @@ class ProblemLog:
         self._report_snapshots(replica.snapshots.problem)
         self._report_values(replica.upkeep.problem)
         self._report_stores(replica.health.faults)
+        self._report_port(is_unreachable=replica.vitals.is_unreachable)
+        self._report_clock(replica.vitals.clock_error_ms)
+
+    def _report_port(self, *, is_unreachable: bool) -> None:
+        if is_unreachable == self._is_unreachable:
+            return
+        self._is_unreachable = is_unreachable
+        if is_unreachable:
+            why = (
+                "most nodes cannot connect to this node's client address; check its firewall and "
+                "its `listen` setting"
+            )
+            self._limiter.log(self._log.warning, "client_port_unreachable", why=why)
+        else:
+            self._limiter.log(self._log.info, "client_port_reachable_again")
+
+    def _report_clock(self, error_ms: int) -> None:
+        if bool(error_ms) == self._clock_is_wrong:
+            return
+        self._clock_is_wrong = bool(error_ms)
+        if error_ms:
+            why = (
+                f"this machine's clock is {abs(error_ms) / 1000:,.0f} s "
+                f"{'ahead of' if error_ms > 0 else 'behind'} a majority of the nodes, so this node "
+                "uses their time; synchronize the clock with NTP"
+            )
+            self._limiter.log(self._log.warning, "clock_wrong", why=why)
+        else:
+            self._limiter.log(self._log.info, "clock_in_use_again")
 
     def _report_stores(self, faults: Mapping[str, str]) -> None:
         """Report each change in the faults of the node's stores."""

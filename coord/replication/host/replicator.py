@@ -36,6 +36,7 @@ from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import load_in_thread
 from coord.replication.raft.snapshots.wiping import Wipe
+from coord.replication.raft.vitals.exchange import Vitals
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
 from coord.storage.values.node_store import NodeStore, OpenValues
@@ -175,7 +176,12 @@ class PySyncObjReplicator:
     async def _take_part(self, storage: OpenStorage) -> None:
         config, driver = self._config, self._driver
         self._log_storage = LogStorage(
-            storage.writer, driver.on_synced, driver.on_vote_stored, driver.on_blocked, self.fail
+            storage.writer,
+            driver.on_synced,
+            driver.on_vote_stored,
+            driver.on_blocked,
+            self.fail,
+            driver.on_timed,
         )
         self._snapshot_thread = StoreThread(
             "snapshot", storage.snapshots, self.fail, driver.on_job_done
@@ -232,6 +238,12 @@ class PySyncObjReplicator:
         """The connections over which nodes copy their run history. Only after `start`."""
         assert self._driver.replica is not None, "start first"
         return self._driver.replica.history_link
+
+    @property
+    def vitals(self) -> Vitals:
+        """What this node and its peers measure of each other. Only after `start`."""
+        assert self._driver.replica is not None, "start first"
+        return self._driver.replica.vitals
 
     def _ports(self, links: PeerLinks, log_storage: LogStorage) -> NodePorts:
         return NodePorts(

@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from coord.replication.peers.transport import PeerTransport
-from coord.replication.port import DiskFault, PeerProgress, ReplicaStatus, Role
+from coord.replication.port import (
+    CLOCK_ALARM,
+    PORT_ALARM,
+    DiskFault,
+    PeerProgress,
+    ReplicaStatus,
+    Role,
+)
 from coord.replication.raft.replica import Replica
 from coord.replication.settings import ReplicationConfig
 
@@ -13,6 +20,10 @@ def alarms_of(replica: Replica) -> tuple[str, ...]:
     own = replica.context.write_block_reason
     disk = {own, *replica.health.faults.values()} - {DiskFault.LOW}
     faults = [fault.value for fault in DiskFault if fault in disk]
+    if replica.vitals.is_unreachable:
+        faults.append(PORT_ALARM)
+    if replica.vitals.clock_error_ms:
+        faults.append(CLOCK_ALARM)
     return (*faults, *replica.snapshots.alarms, *replica.upkeep.alarms)
 
 
@@ -38,6 +49,7 @@ def status_of(
         checked_index=replica.state_check.checked_index,
         connected=tuple(replica.context.connected),
         one_way=transport.one_way if transport is not None else (),
+        blocked=tuple(replica.vitals.blocked_peers()),
         alarms=alarms_of(replica),
         epoch=replica.own_join.stored.epoch,
     )

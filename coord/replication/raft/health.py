@@ -1,4 +1,5 @@
-"""How fit a node is to lead: the state of its stores, and whether it is replaying its log.
+"""How fit a node is to lead: the state of its stores and of its client port, and whether it is
+replaying its log.
 
 This only influences which node leads. No safety rule of Raft depends on it."""
 
@@ -13,6 +14,7 @@ from coord.common.records import NamedTuple, dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.port import DiskFault, Role
+from coord.replication.raft.vitals.exchange import Vitals
 from coord.replication.settings import MEBIBYTE, ReplicaSettings
 
 STALL_S: Final = 2.0
@@ -26,7 +28,7 @@ class Condition(IntEnum):
     FIT = 0
     RECOVERED = 1  # from a recent disk fault
     IMPAIRED = 2  # by a fault that does not stop it from committing and applying entries
-    REPLAYING = 3
+    NOT_SERVING = 3  # it stores entries, but is replaying its log or clients cannot reach it
     BLOCKED = 4
 
 
@@ -52,9 +54,12 @@ class Health:
     `reported` is the condition that peers see. It improves with a delay, so that a disk which
     stalls in every write does not look healthy in between."""
 
-    def __init__(self, log: EngineLog, engine: HardenedEngine, settings: ReplicaSettings) -> None:
+    def __init__(
+        self, log: EngineLog, engine: HardenedEngine, vitals: Vitals, settings: ReplicaSettings
+    ) -> None:
         self._log = log
         self._engine = engine
+        self._vitals = vitals
         self._stall_s = max(STALL_S, 2 * settings.election.min_s)
         self._replay_entries = settings.replay_entries
         self._replays_until = log.start_of_tail(_REPLAY_BYTES)
@@ -92,4 +97,5 @@ class Health:
         engine = self._engine
         end = engine.own_term_index if engine.role is Role.LEADER else self._log.last_index
         ready_at = max(end - self._replay_entries, min(end, self._replays_until))
-        return Condition.REPLAYING if engine.applied_index < ready_at else Condition.FIT
+        serves = engine.applied_index >= ready_at and not self._vitals.is_unreachable
+        return Condition.FIT if serves else Condition.NOT_SERVING

@@ -52,9 +52,7 @@ class LeadershipTransfer:
             raise ReplicationError("a leadership transfer is already in progress")
         voters = self._electorate.voting_peers
         matches = {peer: self._engine.match_index(peer) for peer in voters if peer in able}
-        conditions = self._context.account.current().conditions
-        ready = {p: at for p, at in matches.items() if conditions.get(p, 0) < Condition.REPLAYING}
-        chosen = target or pick_target(ready or matches)
+        chosen = target or pick_target(self._fittest(matches))
         if chosen is None or chosen not in matches:
             raise ReplicationError(
                 f"cannot transfer leadership to {target or 'any node'} right now"
@@ -62,6 +60,18 @@ class LeadershipTransfer:
         self._pending = _Pending(chosen, self._now() + self._bound_s, done)
         self.advance()
         return chosen
+
+    def _fittest(self, matches: dict[str, int]) -> dict[str, int]:
+        """Prefer peers that can serve, and among them healthy ones that can catch up quickly."""
+        condition = self._context.account.current().conditions.get
+        ready = {p: at for p, at in matches.items() if condition(p, 0) < Condition.NOT_SERVING}
+        recent = self._log.last_index - self._context.settings.replay_entries
+        healthy = {
+            p: at
+            for p, at in ready.items()
+            if condition(p, 0) < Condition.IMPAIRED and at >= recent
+        }
+        return healthy or ready or matches
 
     def others_keep_more(self) -> bool:
         """Return whether a majority without this node has stored what its own disk did not take.
@@ -94,10 +104,12 @@ class LeadershipTransfer:
 
     def _is_settled(self, last_index: int) -> bool:
         """Return whether all callers have their outcomes: a leader that follows cannot tell them.
-        One that is unable to write, or still replaying, would wait in vain."""
+        One that is unable to write, or not serving, would wait in vain. So would one whose last
+        two syncs would use up much of the transfer's time."""
         blocked = self._context.write_block_reason is not None
-        delayed = self._context.health.condition >= Condition.REPLAYING
-        return blocked or delayed or self._engine.applied_index == last_index
+        delayed = self._context.health.condition >= Condition.NOT_SERVING
+        is_slow = 2 * self._context.vitals.syncs.at_least_s > self._bound_s / 2
+        return blocked or delayed or is_slow or self._engine.applied_index == last_index
 
     def leader_is(self, leader_id: str | None) -> None:
         """Complete the transfer if another node leads now."""

@@ -37,6 +37,10 @@ class Levels:
         """Return whether a build that supports at most `level` may not take part."""
         return level < self.required
 
+    def supports(self, peer_id: str, level: int) -> bool:
+        """Return whether the build of a peer is known to support this level."""
+        return self._heard.get(peer_id, 0) >= level
+
     def behind(self) -> Collection[str]:
         """Return the peers whose builds are known to be too old."""
         return {peer for peer, level in self._heard.items() if level < self.required}

@@ -73,6 +73,7 @@ NUMBERS: Final[Mapping[str, Mapping[str, Kind]]] = {
     "values_wanted": {"request": _C},
     "values": {"request": _C},
     "members": {"index": _I},
+    "vitals": {"wall_ms": Kind.RANDOM, "sync_us": Kind.SIZE},  # a wrong clock can show any time
     "behind": {"known": _R},
     "introduce": {"nonce": Kind.RANDOM},
     "introduction": {"nonce": Kind.RANDOM, "incarnation": Kind.RANDOM, "members_index": _I},

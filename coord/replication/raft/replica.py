@@ -118,7 +118,7 @@ class Replica:
         self.account.is_in_memory = self._log_cache.has
         owner.may_apply = self.may_apply
         self._log_block: str | None = None
-        self.health = context.health
+        self.health, self.vitals = context.health, context.vitals
         self._watch_stores()
         self.leading = Leading(
             context, self._joining, self.reconfiguration, self.snapshots, self.staleness
@@ -147,6 +147,7 @@ class Replica:
             **self.state_check.handlers,
             **ValueExchange(context, self.values).handlers,
             **self.history_link.handlers,
+            "vitals": self.vitals.receive,
         }
         # Bound once, because these run for every message or request.
         self.settle = self._changes.settle
@@ -159,6 +160,7 @@ class Replica:
         """Watch what the replica sees of its stores. The host adds the progress of its threads."""
         log, health = self.log, self.health
         idle, full = StoreState(), StoreState(fault=DiskFault.FULL)
+        slow = StoreState(fault=DiskFault.SLOW)
 
         def log_and_vote() -> StoreState:
             if self._log_block is not None:
@@ -166,7 +168,8 @@ class Replica:
             waits = log.synced_sequence < log.write_sequence
             return StoreState(log.synced_sequence) if waits else idle
 
-        health.watch("log", log_and_vote, vital=True)
+        health.watch("log", lambda: slow if self.vitals.faster_peers() else idle)
+        health.watch("log", log_and_vote, vital=True)  # second, so that its fault takes precedence
         health.watch("values", lambda: full if self.values.writer.is_full else idle, vital=True)
         health.watch("snapshots", lambda: full if self.snapshots.lacks_space else idle)
 
@@ -187,6 +190,7 @@ class Replica:
         self.snapshots.take_if_due()
         self.upkeep.tick(now, disk_is_full=self.context.write_block_reason is not None)
         self.block_writes(self._log_block)
+        self.vitals.tick(now)
         self.health.tick(now, self.may_apply)
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER
@@ -230,6 +234,7 @@ class Replica:
             self.engine.connected(peer_id)
             self._joining.ask(peer_id)
             self.reconfiguration.tell(peer_id)
+            self.vitals.connected(peer_id)
 
     def disconnected(self, peer_id: str) -> None:
         """Note that the connection to this peer has ended. Messages in flight may be lost."""
@@ -261,6 +266,14 @@ class Replica:
             self._joining.advance()
         self.leading.synced()
         self.settle()
+
+    def sync_took(self, took_s: float, lag_s: float) -> None:
+        """See `SyncTimes.observe`. A sync does not count while this node copies its state: that
+        would slow down any other leader too, which would have to begin the copy again."""
+        leading = self.account.while_leading()
+        sends_snapshot = leading is not None and leading.snapshots
+        if not (self.snapshots.is_taking or sends_snapshot or self.vitals.is_backing_up()):
+            self.vitals.syncs.observe(took_s, lag_s)
 
     def vote_stored(self, sequence: int) -> None:
         """Note that the vote written as `sequence` is durable. It may overtake writes that wait for

@@ -17,6 +17,7 @@ from coord.replication.raft.outbox import Outbox
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.replica_ports import Boot, ReplicaPorts
 from coord.replication.raft.snapshots.turns import SnapshotTurns
+from coord.replication.raft.vitals.exchange import Vitals
 from coord.replication.recovery import first_membership, membership_of
 from coord.replication.settings import ReplicaSettings
 
@@ -60,7 +61,8 @@ class ReplicaContext:
             engine_port,
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
-        self.health = Health(self.log, self.engine, settings)
+        self.vitals = Vitals(self.electorate, self.connected, self.levels, self.outbox, ports)
+        self.health = Health(self.log, self.engine, self.vitals, settings)
         self.turns = SnapshotTurns(self_id, max(settings.heartbeat_s, settings.idle_heartbeat_s))
         self.account = LeaderAccount(
             self.electorate, self.engine, self.connected, settings, ports.real_now

@@ -30,7 +30,7 @@ class ReplicaPorts(Protocol):
         ...
 
     def wall_ms(self) -> int:
-        """Return the wall-clock time. It is only recorded in snapshots."""
+        """Return the wall-clock time of this machine, which may be wrong."""
         ...
 
     def send(self, peer_id: str, message: Message) -> bool:

@@ -9,6 +9,7 @@ import math
 from collections.abc import Collection
 from typing import Final
 
+from coord.replication.port import DiskFault
 from coord.replication.raft.health import RECOVERED_S, Condition
 from coord.replication.raft.replica_context import ReplicaContext
 
@@ -82,4 +83,15 @@ class Succession:
         writes_too = "log" not in faults and context.write_block_reason is None
         if len(writers) + writes_too < context.electorate.quorum:
             return {}
-        return {peer: its for peer, its in writers.items() if its < limit and peer not in failed}
+        suitable = self._without_own_problem(set(writers)).difference(failed)
+        return {peer: its for peer, its in writers.items() if its < limit and peer in suitable}
+
+    def _without_own_problem(self, peers: set[str]) -> set[str]:
+        """Return the peers that are known to do better. A good condition is not enough: a peer may
+        be only slightly faster, or run a release that does not measure itself."""
+        vitals, health = self._context.vitals, self._health
+        if vitals.is_unreachable:
+            return peers & vitals.reachable_peers()
+        if health.reported is Condition.IMPAIRED and DiskFault.SLOW in health.faults.values():
+            return peers & vitals.faster_peers()
+        return peers

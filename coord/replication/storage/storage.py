@@ -36,7 +36,8 @@ class LogStorage:
     `on_synced(sequence)`: all operations up to this one are durable. `on_vote(sequence)`: this vote
     is durable, ahead of operations for which the disk has no room. `on_blocked(True)`: the disk is
     full; `on_blocked(False)`: it has taken everything again. `on_failed(error)`: the node has to
-    stop."""
+    stop. `on_timed(took_s, lag_s)`: how long a group of writes took with its sync, and how long the
+    outcome then waited for the event loop."""
 
     def __init__(
         self,
@@ -45,7 +46,9 @@ class LogStorage:
         on_vote: Callable[[int], None],
         on_blocked: Callable[[bool], None],
         on_failed: Callable[[BaseException], None],
+        on_timed: Callable[[float, float], None] = lambda took_s, lag_s: None,
     ) -> None:
+        self._on_timed = on_timed
         self._on_synced = on_synced
         self._on_vote = on_vote
         self._on_blocked = on_blocked
@@ -94,7 +97,8 @@ class LogStorage:
         if isinstance(outcome, BaseException):
             self._on_failed(outcome)
             return
-        done, vote, full = outcome
+        done, vote, full, began, ended = outcome
+        self._on_timed(ended - began, time.perf_counter() - ended)
         if full != self._blocked:
             self._blocked = full
             self._on_blocked(full)
@@ -104,11 +108,12 @@ class LogStorage:
             self._on_vote(vote)
 
 
-_Outcome = tuple[int, int, bool] | BaseException
+_Outcome = tuple[int, int, bool, float, float] | BaseException
 """The outcome of a group of writes, or the error that ended them.
 
 It has the last operation that is durable together with all before it (0: none), the last vote that
-is durable ahead of other operations (0: none), and whether the disk is full."""
+is durable ahead of other operations (0: none), whether the disk is full, and when the writes began
+and ended."""
 
 
 class _LogWorker(Thread):
@@ -158,8 +163,9 @@ class _LogWorker(Thread):
             last = self._pending[0][0] - 1
             vote, full = self._writer.store_vote_ahead(self._pending), True
         self._writer.sync()
-        self.sync_times.observe(time.perf_counter() - began)
-        self._report((last, vote, full))
+        ended = time.perf_counter()
+        self.sync_times.observe(ended - began)
+        self._report((last, vote, full, began, ended))
         return full
 
 

@@ -74,6 +74,8 @@ def test_every_missing_field_is_refused(kind: str) -> None:
         "scheme": "v1",
         "digest": "0a",
         "reply": False,
+        "reached": ["n1"],
+        "blocked": [],
     }
     flags = {"success", "reset", "forced", "granted", "done", "virgin", "votes", "committed"}
     message: dict[str, Any] = {"type": kind, "term": 1, "boot": 1, "number": 1}

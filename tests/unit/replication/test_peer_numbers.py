@@ -66,6 +66,7 @@ SAMPLES: dict[str, Message] = {
     },
     "snapshot_ack": {"index": 2, "snapshot_term": 1, "offset": 0, "done": False},
     "members": {"index": 2, "members": encode_members(members_of("n2", "n3")), "committed": True},
+    "vitals": {"wall_ms": 1, "sync_us": 1, "reached": ["n1"], "blocked": []},
     "behind": {"known": 7},
     "history": {"request": 1, "reply": False, "data": b""},
     "values_wanted": {"request": 1, "keys": [b"k"]},

@@ -69,7 +69,7 @@ async def backup_parts(
         revision=state.revision,
         level=state.level,
         applied_index=backend.replicator.status().applied_index,
-        created_unix_ms=unix_ms or time.time_ns() // 1_000_000,
+        created_unix_ms=unix_ms or backend.clock.wall_ms(),
         state_unix_ms=state.wall_ms,
         source="quorum" if is_current else "survivor",
         max_age_ms=0 if is_current else backend.replicator.age_ms(),

@@ -25,7 +25,7 @@ from coord.node.runtime.errors import CallError, Code, ServiceReason
 from coord.node.runtime.parts import Part
 from coord.pb import cluster_pb2 as pb
 from coord.replication.background import AWAITED, rest_s
-from coord.replication.port import Member, NotLeaderError, ReplicationError, Role
+from coord.replication.port import Member, NotLeaderError, ReplicaStatus, ReplicationError, Role
 from coord.security.channels import PortCertificates
 
 _PATH = "/coord.v1.Cluster/"
@@ -98,7 +98,7 @@ class ClusterService(Part):
             restored_revision=newest.restored_revision,
             restored_state_unix_ms=newest.restored_state_unix_ms,
             members=[
-                _unreachable(member, one_way=member.node_id in replica.one_way)
+                _unreachable(member, _why_silent(member, replica))
                 if answer is None
                 else answer.member
                 for member, answer in zip(members, answers, strict=True)
@@ -118,9 +118,7 @@ class ClusterService(Part):
             return None
         answer = pb.NodeStatusResponse.FromString(raw)
         if _is_of_another_epoch(answer, own):
-            stranger = _unreachable(member, one_way=False)
-            stranger.note = _OTHER_EPOCH
-            return pb.NodeStatusResponse(member=stranger)
+            return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_EPOCH))
         if self._backend.replicator.member_levels.get(member.node_id):
             # Release 0.2.0 calls itself 0.1.0, which had no feature levels.
             answer.member.version = re.sub(r"^0\.1\.0", "0.2.0", answer.member.version)
@@ -192,7 +190,7 @@ class ClusterService(Part):
             revision=backend.state.revision,
             write_block_reason=status.write_block_reason or "",
             cluster_time_ms=backend.clock.now_ms(),
-            wall_unix_ms=backend.clock.wall_ms(),
+            wall_unix_ms=backend.clock.machine_ms(),
             snapshot_index=status.snapshot_index,
             log_first_index=status.first_log_index,
             log_last_index=status.last_log_index,
@@ -314,16 +312,25 @@ async def _digest_in_slices(digester: Digester) -> str:
     raise errors.internal()
 
 
-def _unreachable(member: Member, *, one_way: bool) -> pb.MemberStatus:
-    """Return the status of a member that did not answer. `one_way` means that it has connected to
-    this node: it runs, but not at the known address."""
-    note = (
-        f"it is running but does not respond at its registered address {member.peer_address}; was "
-        "it started with different addresses?"
-    )
+def _why_silent(member: Member, replica: ReplicaStatus) -> str:
+    """Return what this node knows about a member that did not answer, if it is running."""
+    if member.node_id in replica.one_way:
+        return (
+            f"it is running but does not respond at its registered address {member.peer_address}; "
+            "was it started with different addresses?"
+        )
+    if member.node_id in replica.blocked:
+        return (
+            f"it is running, but {replica.node_id} cannot connect to its client address "
+            f"{member.client_address}; check its firewall and its `listen` setting"
+        )
+    return ""
+
+
+def _unreachable(member: Member, note: str) -> pb.MemberStatus:
     return pb.MemberStatus(
         id=member.node_id,
         address=member.client_address,
         peer_address=member.peer_address,
-        note=note if one_way else "",
+        note=note,
     )

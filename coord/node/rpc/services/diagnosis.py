@@ -78,5 +78,5 @@ class DiagnosisService:
         if raw is None:
             return None
         took_s = now() - began
-        midway_ms = backend.clock.wall_ms() - int(took_s * 500)
+        midway_ms = backend.clock.machine_ms() - int(took_s * 500)
         return int(took_s * 1e6), pb.NodeStatusResponse.FromString(raw).wall_unix_ms - midway_ms

@@ -10,7 +10,7 @@ from coord.common.durations import backoff
 from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.membership import encode_members
 from coord.replication.messages import Message
-from coord.replication.port import Role, StateMachine
+from coord.replication.port import DiskFault, Role, StateMachine
 from coord.replication.raft.progress import LeaderProgress
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.replica_ports import Boot
@@ -136,7 +136,8 @@ class SnapshotExchange:
         """Return whether waiting could prolong an alarm, or fill the disk."""
         grown_bytes = self._log.size_bytes - self._compacted[1]
         is_overdue = grown_bytes >= OVERDUE * self._settings.snapshot_bytes
-        return is_overdue or bool(self.alarms or self._health.faults)
+        faults = set(self._health.faults.values()) - {DiskFault.SLOW}
+        return is_overdue or bool(self.alarms or faults)
 
     def _purge_older(self, done: Callable[[], None]) -> None:
         """Delete all but the latest snapshot, including the part of an abandoned transfer."""

@@ -33,7 +33,7 @@ _PATH: Final = "/coord.v1.Erasure/"
 _PAGE_RUNS: Final = 500
 _PAGE_BYTES: Final = 2 * 1024 * 1024
 _COPY_RETRY_MS: Final = 500
-_BLOCKING_ALARMS: Final = (*DiskFault, "SNAPSHOT_FAILED")
+_BLOCKING_ALARMS: Final = {*DiskFault, "SNAPSHOT_FAILED"} - {DiskFault.SLOW}
 _ASK_TIMEOUT_S: Final = 1.5
 
 

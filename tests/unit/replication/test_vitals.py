@@ -1,0 +1,252 @@
+"""What nodes conclude from comparing their disks, client ports and clocks."""
+
+import pytest
+
+from coord.node.probes import why_not_ready
+from coord.replication.host.status import alarms_of, status_of
+from coord.replication.port import DiskFault, Role
+from coord.replication.raft.health import StoreState
+from coord.replication.raft.vitals.exchange import VITALS_LEVEL
+from coord.replication.settings import ReplicaSettings
+from tests.support.raft_cluster import RaftCluster
+
+NOON_MS = 1_800_000_000_000
+DAYS_MS = 40 * 86_400_000
+
+
+class Cluster(RaftCluster):
+    """n1 leads at first. `old` nodes run a release without vitals, and `closed` has the pairs of a
+    node and a peer whose client port it cannot reach."""
+
+    def __init__(self, size=3, old=()):
+        super().__init__([f"n{n + 1}" for n in range(size)], ReplicaSettings())
+        self.sync_ms = dict.fromkeys(self.nodes, 2)
+        self.lag_ms = dict.fromkeys(self.nodes, 0)
+        self.ahead_ms = dict.fromkeys(self.nodes, 0)
+        self.closed, self.leaders, self._syncs_since = set(), [], {}
+        self.found()
+        for name, node in self.nodes.items():
+            node.wall_ms = lambda n=node: NOON_MS + n.time_ms + self.ahead_ms[n.node_id]
+            for peer in self.nodes:
+                node.up().context.levels.heard(peer, VITALS_LEVEL - (name in old or peer in old))
+        self.run(5)
+        assert self.leaders == ["n1"]
+
+    def __getitem__(self, name):
+        return self.nodes[name].up()
+
+    def block(self, *names):
+        self.closed = {(caller, name) for caller in self.nodes for name in names}
+
+    def kill(self, name):
+        self.nodes[name].stop()
+        self.connect()
+
+    def run(self, seconds):
+        """Write in steps of 100 ms. Return the leaders so far."""
+        running = {name: node for name, node in self.nodes.items() if node.replica}
+        for _ in range(round(seconds * 10)):
+            for name, node in running.items():
+                node.time_ms += 100
+                node.do(node.up().tick)
+                for peer in node.up().context.connected if node.time_ms % 1000 == 0 else ():
+                    node.up().vitals.probed(peer, reached=(name, peer) not in self.closed)
+                if node.up().role is Role.LEADER:
+                    node.do(node.propose, b"x")
+                    self.leaders += [name] if self.leaders[-1:] != [name] else []
+            for _ in range(3):
+                for link in list(self.in_flight):
+                    self.deliver(link)
+                for name, node in running.items():
+                    self._sync(name, node)
+        return self.leaders
+
+    def _sync(self, name, node):
+        if node.is_dirty:
+            waited_ms = node.time_ms - self._syncs_since.setdefault(name, node.time_ms)
+            if waited_ms + 100 > self.sync_ms[name]:
+                del self._syncs_since[name]
+                node.up().sync_took(self.sync_ms[name] / 1000, self.lag_ms[name] / 1000)
+                node.sync()
+
+    def alarms(self):
+        return {name: found for name in self.nodes if (found := alarms_of(self[name]))}
+
+    def readiness(self, name):
+        return why_not_ready(status_of(self[name], None, 0, serving=True), 0, 600)
+
+    def error_ms(self, name):
+        node = self.nodes[name]
+        return node.up().vitals.clock.correct(node.wall_ms()) - NOON_MS - node.time_ms
+
+
+# Disks
+
+
+@pytest.mark.parametrize("sync_ms", [100, 400, 1500])
+def test_a_slow_leader_hands_over_and_stays_ready(sync_ms):
+    cluster = Cluster()
+    cluster.sync_ms["n1"] = sync_ms
+    assert cluster.run(8) == ["n1", "n2"]
+    assert (cluster.alarms(), cluster.readiness("n1")) == ({"n1": ("DISK_SLOW",)}, "")
+    cluster.sync_ms["n1"] = 2
+    assert (cluster.run(3), cluster.alarms()) == (["n1", "n2"], {})
+
+
+@pytest.mark.parametrize("times", [(400, 400, 400), (400, 200, 200), (40, 1, 1)])
+def test_leadership_stays_without_a_clear_difference(times):
+    cluster = Cluster()
+    for sync_ms in times, (2, 2, 2):
+        cluster.sync_ms = dict(zip(cluster.nodes, sync_ms, strict=True))
+        assert (cluster.run(7), cluster.alarms()) == (["n1"], {})
+
+
+def test_occasional_long_syncs_cause_no_handover():
+    cluster = Cluster()
+    for sync_ms in [1800, 2] * 3:
+        cluster.sync_ms["n1"] = sync_ms
+        assert cluster.run(2) == ["n1"]
+
+
+@pytest.mark.parametrize("cause", ["overload", "snapshot", "backup"])
+def test_syncs_that_the_leaders_own_work_delays_cause_no_handover(cause):
+    cluster = Cluster()
+    if cause == "overload":
+        cluster.lag_ms["n1"] = 90
+    elif cause == "snapshot":
+        cluster["n1"].snapshots.take()
+    else:
+        cluster["n1"].vitals.is_backing_up = lambda: True
+    cluster.sync_ms["n1"] = 200
+    assert (cluster.run(8), cluster.alarms()) == (["n1"], {})
+
+
+@pytest.mark.parametrize(("old", "leaders"), [(["n2"], ["n1", "n3"]), (["n2", "n3"], ["n1"])])
+def test_a_slow_leader_hands_over_only_to_a_node_that_reports_its_syncs(old, leaders):
+    cluster = Cluster(old=old)
+    cluster.sync_ms["n1"] = 400
+    assert cluster.run(8) == leaders
+    assert not [line for line in cluster.take() if "-> n2 vitals" in line]
+
+
+@pytest.mark.parametrize("reason", ["fault", "shutdown"])
+def test_leadership_is_not_handed_back_to_a_slow_node(reason):
+    cluster = Cluster()
+    cluster.sync_ms["n1"] = 90  # it keeps up with the log
+    assert cluster.run(8) == ["n1", "n2"]
+    if reason == "fault":
+        cluster["n2"].health.watch("history", lambda: StoreState(fault=DiskFault.FAILING))
+    else:
+        cluster.nodes["n2"].transfer(None)
+    assert cluster.run(3) == ["n1", "n2", "n3"]
+
+
+def test_a_slow_node_wins_an_election_that_no_other_can():
+    cluster = Cluster()
+    cluster.sync_ms["n1"] = 100
+    cluster.run(8)
+    cluster.blocked.add(("n2", "n3"))
+    cluster.run(0.4)
+    cluster.kill("n2")
+    assert cluster.run(6) == ["n1", "n2", "n1"]
+
+
+# Client ports
+
+
+@pytest.mark.parametrize(("blocked", "successor"), [(["n1"], "n2"), (["n1", "n2"], "n3")])
+def test_an_unreachable_leader_hands_over_to_a_reachable_node(blocked, successor):
+    cluster = Cluster()
+    cluster.block(*blocked)
+    cluster.run(3.5)
+    assert cluster.readiness("n1") == "client port unreachable"
+    assert cluster.run(3) == ["n1", successor]
+    assert cluster.alarms() == dict.fromkeys(blocked, ("CLIENT_PORT_UNREACHABLE",))
+    assert cluster.readiness("n1") == ""
+    cluster.block()
+    assert (cluster.run(3), cluster.alarms()) == (["n1", successor], {})
+
+
+def test_a_node_that_cannot_report_its_own_blocked_port_does_not_take_over():
+    cluster = Cluster(5, old=["n2"])
+    cluster.block("n1", "n2")
+    assert cluster.run(7) == ["n1", "n3"]
+
+
+def test_a_minority_or_a_brief_failure_causes_no_handover():
+    cluster = Cluster()
+    cluster.block("n1")
+    cluster.run(2)
+    cluster.closed = {("n2", "n1")}
+    assert (cluster.run(7), cluster.alarms()) == (["n1"], {})
+
+
+@pytest.mark.parametrize(("blocked", "successor"), [(["n2"], "n3"), (["n1", "n2", "n3"], "n2")])
+def test_blocked_ports_do_not_prevent_a_handover_for_a_slow_disk(blocked, successor):
+    cluster = Cluster()
+    cluster.block(*blocked)
+    assert cluster.run(7) == ["n1"]
+    cluster.sync_ms["n1"] = 400
+    assert cluster.run(7) == ["n1", successor]
+
+
+# Clocks
+
+
+@pytest.mark.parametrize("ahead_ms", [DAYS_MS, -DAYS_MS, 61_000, -NOON_MS - DAYS_MS, 2**50])
+def test_a_majority_overrules_a_wrong_clock_from_its_first_reading(ahead_ms):
+    cluster = Cluster()
+    cluster.ahead_ms["n1"] = ahead_ms
+    for seconds in 0, 2:
+        assert cluster.run(seconds) == ["n1"]
+        assert [cluster.error_ms(name) for name in cluster.nodes] == pytest.approx([0] * 3, abs=1)
+        assert cluster.alarms() == {"n1": ("CLOCK_WRONG",)}
+    cluster.ahead_ms["n1"] = 0
+    assert (cluster.error_ms("n1"), cluster.alarms()) == (0, {})
+
+
+@pytest.mark.parametrize(
+    "ahead_ms",
+    [
+        (DAYS_MS,),
+        (DAYS_MS, 0),
+        (59_000, 0, 0),
+        (0, 50_000, 100_000),
+        (DAYS_MS, 0, -DAYS_MS),
+        (DAYS_MS, DAYS_MS, DAYS_MS),
+        (DAYS_MS, 0, 0, -DAYS_MS, -DAYS_MS),
+    ],
+)
+def test_without_a_majority_against_it_each_clock_stays_in_use(ahead_ms):
+    cluster = Cluster(len(ahead_ms))
+    cluster.ahead_ms = dict(zip(cluster.nodes, ahead_ms, strict=True))
+    cluster.run(2)
+    assert (tuple(map(cluster.error_ms, cluster.nodes)), cluster.alarms()) == (ahead_ms, {})
+
+
+def test_a_peer_that_is_down_still_counts():
+    cluster = Cluster()
+    cluster.kill("n3")
+    cluster.run(5)
+    cluster.ahead_ms["n1"] = DAYS_MS
+    assert abs(cluster.error_ms("n1")) <= 1
+
+
+def test_a_jump_of_the_monotonic_clock_does_not_overrule_a_correct_wall_clock():
+    cluster = Cluster()
+    node, clock = cluster.nodes["n1"], cluster["n1"].vitals.clock
+    node.time_ms += DAYS_MS
+    cluster.ahead_ms["n1"] = -DAYS_MS
+    assert (cluster.alarms(), clock.is_checked(node.wall_ms())) == ({}, False)
+    cluster.run(2)
+    assert (cluster.alarms(), clock.is_checked(node.wall_ms())) == ({}, True)
+
+
+def test_a_node_that_hears_no_other_clock_trusts_its_own_after_a_minute():
+    cluster = Cluster(old=["n2", "n3"])
+    node, clock, checked = cluster.nodes["n1"], cluster["n1"].vitals.clock, []
+    for _ in range(3):
+        node.time_ms += 20_000
+        clock.tick()
+        checked.append(clock.is_checked(node.wall_ms()))
+    assert checked == [False, False, True]
