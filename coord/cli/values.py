@@ -18,7 +18,7 @@ _TOO_DEEP: Final = f"it is nested more than {MAX_JSON_DEPTH} levels deep"
 _STARTS_AS_JSON: Final = re.compile(r'\s*+[{\["]')
 # An object or a list, perhaps after comments, in a Markdown fence, or in quotes that cmd.exe kept.
 _RESEMBLES_JSON: Final = re.compile(
-    r"""(?:\s++|//[^\n]*+|/\*.*?\*/|```(?:json)?|')*+(?:\{|\[\s*+[-\d{\["'\]])""", re.DOTALL
+    r"""(?>\s++|//[^\n]*+|/\*.*?\*/|```(?:json)?|')*+(?:\{|\[\s*+[-\d{\["'\]])""", re.DOTALL
 )
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0e-\x1a]")  # characters that no text contains
 _INSPECTED_CHARS: Final = 4_096

@@ -36,7 +36,7 @@ _SIGNATURE_BYTES: Final = 4
 _UNDECODABLE: Final = re.compile("[\ud800-\udfff]")
 # tomllib takes quadratic time and memory for the parts of a dotted key.
 _LONG_TOML_KEY: Final = re.compile(
-    r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}"""
+    r"""(?:\.[ \t]*+(?:[\w-]++|"(?>[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}"""
 )
 
 

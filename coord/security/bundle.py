@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 
 _UNTIL: Final = "# trusted until "
 _CERTIFICATE: Final = re.compile(
-    rb"-----BEGIN CERTIFICATE-----(?:[^-]|-(?!----))++-----END CERTIFICATE-----"
+    rb"-----BEGIN CERTIFICATE-----(?>-(?!----)|[^-]++)++-----END CERTIFICATE-----"
 )
 
 

@@ -26,7 +26,7 @@ _FINGERPRINT_BYTES: Final = 16
 _MAX_CHARS: Final = 4_096
 _SECRET: Final = re.compile(r"[A-Za-z0-9_-]{43}")
 _CERTIFICATE: Final = re.compile(
-    rb"-----BEGIN CERTIFICATE-----(?:[^-]|-(?!----))++-----END CERTIFICATE-----"
+    rb"-----BEGIN CERTIFICATE-----(?>-(?!----)|[^-]++)++-----END CERTIFICATE-----"
 )
 
 

@@ -72,7 +72,7 @@ _ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "
 # A replayed exception has other frames, so a traceback is left out, up to the end of its string.
 _TRACEBACK: Final = "Traceback (most recent call last):"
 TRACEBACK_BYTES: Final = _TRACEBACK.encode()
-_TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?:[^"\\]++|\\.)*+')
+_TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?>[^"\\]++|\\.)*+')
 # A digest has 16 hexadecimal digits, as clients and sealed journals expect. The last six hold a few
 # bits for each value, so that a message can name the one that differs.
 _WHOLE_DIGITS: Final = 10

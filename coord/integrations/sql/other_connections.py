@@ -13,7 +13,7 @@ from typing import Final, NoReturn
 from sqlalchemy import Connection, Engine, event
 
 _WRITE: Final = re.compile(
-    r"(?:\s|--[^\n]*+|/\*.*?\*/)*+"  # comments
+    r"(?>\s|--[^\n]*+|/\*.*?\*/)*+"  # comments
     r"(?:(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE)\b"
     r"|WITH\b.*?[()]\s*(?:INSERT\s+(?:INTO|OR)|DELETE\s+FROM|MERGE\s+INTO|UPDATE\s+\S+.*?\sSET)\s)",
     re.IGNORECASE | re.DOTALL,

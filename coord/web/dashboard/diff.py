@@ -15,7 +15,7 @@ _MAX_INDENTED_BYTES: Final = 100_000
 _MAX_INDENT: Final = 20
 _HEX_BYTES: Final = 16
 _JSON_TOKEN: Final = re.compile(
-    r'"(?:[^"\\]|\\.)*+"?|\{\}|\[\]|[{}\[\],:]|[^"{}\[\],:\s]+', re.DOTALL
+    r'"(?>[^"\\]|\\.)*+"?|\{\}|\[\]|[{}\[\],:]|[^"{}\[\],:\s]+', re.DOTALL
 )
 
 

@@ -14,21 +14,21 @@ from coord.workflow.forms import MAX_NODES
 from coord.workflow.syntax.document import MAX_DEPTH, MAX_VALUES, Mark, fatal, too_many_values
 
 _MIN_CHARS: Final = 32_768  # the parser is quick enough below this, and reports more
-_QUOTED: Final = r""""(?:[^"\\]++|\\.)*+"|'(?:[^']++|'')*+'"""
+_QUOTED: Final = r""""(?>[^"\\]++|\\.)*+"|'(?>[^']++|'')*+'"""
 _ENTRY: Final = re.compile(
-    rf"""(?:[ ]*+(?:\#[^\n]*+)?\n|---[ ]*+\n)*+
-    (?P<indent>[ ]*+) (?P<dashes>(?:-(?=\s)[ ]*+)*+)
+    rf"""(?>[ ]*+(?:\#[^\n]*+)?\n|---[ ]*+\n)*+
+    (?P<indent>[ ]*+) (?P<dashes>(?>-(?=\s)[ ]*+)*+)
     (?:(?P<key>(?:<<|\w)[^\n:\#]*+|{_QUOTED}):(?=\s)[ ]*+)? (?:&\S++[ ]*+)?
     (?:(?P<flow>[\[{{])|(?P<scalar>{_QUOTED}|[^\s\#"'!?\t])|(?=[\n\#]))""",
     re.VERBOSE | re.DOTALL,
 )
 _IN_FLOW: Final = re.compile(
-    rf"""(?:[\s,]++|\#[^\n]*+|&[^\s,\[\]{{}}]++)*+
+    rf"""(?>[\s,]++|\#[^\n]*+|&[^\s,\[\]{{}}]++)*+
     (?:(?P<open>[\[{{])|(?P<close>[\]}}])
-    |(?P<scalar>{_QUOTED}|[^"'!?:](?:[^\[\]{{}},:\#]++|:(?!\s)|(?<!\s)\#)*+)(?P<colon>\s*+:)?)""",
+    |(?P<scalar>{_QUOTED}|[^"'!?:](?>[^\[\]{{}},:\#]++|:(?!\s)|(?<!\s)\#)*+)(?P<colon>\s*+:)?)""",
     re.VERBOSE | re.DOTALL,
 )
-_NEXT_LINE: Final = re.compile(r"[^\n]*+\n(?:[ \t]*+\n)*+(?=( *+))")
+_NEXT_LINE: Final = re.compile(r"[^\n]*+\n(?>[ \t]*+\n)*+(?=( *+))")
 _NODES: Final = frozenset({"nodes", '"nodes"', "'nodes'"})
 
 _Found = tuple[int, bool]

@@ -10,7 +10,7 @@ from typing import Final
 from coord.workflow.strict_json import reject_constant
 from coord.workflow.syntax.document import MAX_DEPTH, Close, Event, Mark, Open, Scalar, fatal
 
-_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}]|[^][{}\s:,"]+|\n')
+_TOKEN: Final = re.compile(r'"(?>[^"\\]++|\\.)*+"|[][{}]|[^][{}\s:,"]+|\n')
 
 
 def json_events(text: str) -> Iterator[Event]:
