@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable
+from contextlib import redirect_stderr
 
 from coord.common.escapes import escape_text
 from coord.node.config import ServerConfig
 from coord.node.connections import allow_many_files
 from coord.node.node import CannotStartError, Hardware, Node
+from coord.node.runtime.logs import nonblocking_stderr
 
 EXIT_CANNOT_START = 1
 _LAST_CALLS_S = 1.0
@@ -28,11 +30,15 @@ def run(
     allow_many_files()
     previous_interval_s = sys.getswitchinterval()
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
+    stderr = nonblocking_stderr()
     try:
-        with asyncio.Runner(loop_factory=loop_factory or _loop_factory()) as runner:
+        with (
+            redirect_stderr(stderr),  # warnings and gRPC's tracebacks bypass the loggers
+            asyncio.Runner(loop_factory=loop_factory or _loop_factory()) as runner,
+        ):
             return runner.run(_run(config, machine))
     except CannotStartError as error:
-        sys.stderr.write(f"coord: node {config.node_id} cannot start: {escape_text(str(error))}\n")
+        stderr.write(f"coord: node {config.node_id} cannot start: {escape_text(str(error))}\n")
         return EXIT_CANNOT_START
     finally:
         sys.setswitchinterval(previous_interval_s)

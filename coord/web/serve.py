@@ -7,7 +7,7 @@ import os
 import signal
 import socket
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import redirect_stderr, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -17,7 +17,7 @@ from coord.client.transport.errors import CoordError, UnavailableError
 from coord.client.transport.roots import Speaks, greet, roots_of
 from coord.localcluster.web import CONTROL_VARIABLE
 from coord.node.connections import allow_many_files, max_client_connections
-from coord.node.runtime.logs import Format, set_up_logs
+from coord.node.runtime.logs import Format, nonblocking_stderr, set_up_logs
 from coord.security.tokens import fingerprint_in
 from coord.web.context import Web
 from coord.web.server import serving
@@ -67,17 +67,19 @@ async def serve(
     stop, loop = asyncio.Event(), asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, stop.set)
-    async with serving(settings, listener, certificate.context if certificate else None) as web:
-        on_ready()
-        checking = asyncio.ensure_future(_check_provider(web))
-        while not stop.is_set():
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_REFRESH_S):
-                    await stop.wait()
-            trust.refresh()
-            if certificate is not None:
-                certificate.refresh()
-        checking.cancel()
+    tls = certificate.context if certificate else None
+    with redirect_stderr(nonblocking_stderr()):  # warnings bypass the loggers
+        async with serving(settings, listener, tls) as web:
+            on_ready()
+            checking = asyncio.ensure_future(_check_provider(web))
+            while not stop.is_set():
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_REFRESH_S):
+                        await stop.wait()
+                trust.refresh()
+                if certificate is not None:
+                    certificate.refresh()
+            checking.cancel()
 
 
 async def _check_provider(web: Web) -> None:

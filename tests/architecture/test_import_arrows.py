@@ -160,7 +160,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.storage.wal",
     ),
     "coord.common.grpc_io": (),
-    "coord.node.serve": ("coord.node", "coord.node.config"),
+    "coord.node.serve": ("coord.node", "coord.node.config", "coord.node.runtime"),
     "coord.node.join": (
         "coord.security.channels",
         "coord.client",

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import atexit
 import logging
+import os
+import stat
 import sys
 import time
-from typing import Any, Literal
+from typing import Any, Final, Literal, TextIO, cast
 
 import structlog
 
 from coord.common.escapes.logs import ConsoleLines
 from coord.common.ratelimit import LogLimiter
+from coord.node.runtime.log_pipe import LogPipe
 
 Format = Literal["console", "json"]
+
+_DRAIN_AT_EXIT_S: Final = 2.0
+_pipes: Final[dict[int, LogPipe]] = {}  # by file descriptor
+_bound: Final[dict[str, Any]] = {}  # for a pipe's thread, which has no context variables
 
 
 class _Limited(logging.Filter):
@@ -33,10 +41,42 @@ class _Limited(logging.Filter):
         return True
 
 
+def nonblocking_stderr() -> TextIO:
+    """Return a stream to standard error that never waits for a reader.
+
+    A regular file is written directly, so that SIGKILL and `os._exit` lose no line of it."""
+    try:
+        fd = sys.stderr.fileno()
+        if stat.S_ISREG(os.fstat(fd).st_mode):
+            return sys.stderr
+    except (AttributeError, OSError):  # it is closed, or in memory
+        return sys.stderr
+    if fd not in _pipes:
+        _pipes[fd] = LogPipe(fd, sys.stderr.encoding, _report_dropped)
+        atexit.register(_pipes[fd].drain, _DRAIN_AT_EXIT_S)
+    return cast("TextIO", _pipes[fd])
+
+
+def dropped_log_lines() -> int:
+    """Return how many lines this process has dropped because standard error was not read."""
+    return sum(pipe.dropped_lines for pipe in _pipes.values())
+
+
+def _report_dropped(count: int) -> None:
+    structlog.get_logger("coord.runtime").error(
+        "log.lines_dropped",
+        count=count,
+        why="the program that reads standard error did not keep up; check the log collector",
+        **_bound,
+    )
+
+
 def set_up_logs(level: str, style: Format, **bound: Any) -> None:
     """Set up the logging of this process. Every event includes `bound`, for example the id of the
     node."""
     number = logging.getLevelNamesMapping()[level.upper()]
+    stream = nonblocking_stderr()
+    _bound.update(bound)
     shared: list[Any] = [
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
@@ -45,18 +85,18 @@ def set_up_logs(level: str, style: Format, **bound: Any) -> None:
     ending: list[Any] = (
         [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
         if style == "json"
-        else [ConsoleLines(colors=sys.stderr.isatty())]
+        else [ConsoleLines(colors=stream.isatty())]
     )
     structlog.configure(
         processors=[*shared, *ending],
         wrapper_class=structlog.make_filtering_bound_logger(number),
-        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
+        logger_factory=structlog.PrintLoggerFactory(stream),
         cache_logger_on_first_use=True,
     )
     structlog.contextvars.bind_contextvars(**bound)
     # Libraries log through the standard module. Their lines get the same format, from level WARNING
     # on, at a limited rate.
-    handler = logging.StreamHandler(sys.stderr)
+    handler = logging.StreamHandler(stream)
     handler.addFilter(_Limited())
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
