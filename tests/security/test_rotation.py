@@ -12,6 +12,7 @@ import grpc.aio
 import pytest
 
 from coord.client import Client
+from coord.client.transport.errors import from_rpc_error
 from coord.node import security as node_security
 from coord.node.config import load_config
 from coord.node.node import Node
@@ -135,5 +136,6 @@ async def test_everything_is_replaced_under_load(
             await eventually(lambda: utc_now() > ends_at, what="the old authority has ended")
             so_far = load.calls
             await eventually(lambda: load.calls > so_far + 50, 20, "calls go on")
-            with pytest.raises(grpc.aio.AioRpcError, match="UNAVAILABLE"):
+            with pytest.raises(grpc.aio.AioRpcError, match="UNAVAILABLE") as refusal:
                 await call_once(files.plan.nodes[0], first)
+            assert "if the cluster's CA was replaced" in from_rpc_error(refusal.value).message

@@ -54,7 +54,10 @@ _HANDSHAKES: Final = (
     ),
     (
         "certificate has expired",
-        "the certificate of {node} has expired, or this machine's clock is wrong",
+        # gRPC does not say which one. After a CA rotation, it is the link from the old CA.
+        "a certificate in the chain of {node} has expired: if the cluster's CA was replaced, get "
+        "new credentials or the new ca.crt; otherwise check this machine's clock, then renew the "
+        "node's certificate",
     ),
     (
         "certificate is not yet valid",
