@@ -15,12 +15,14 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from coord.client import Client
+from coord.node.runtime import bootstrap
 from coord.pb import auth_pb2
 from coord.replication.host.local import LocalReplicator
 from coord.security import jwts
 from coord.security.tokens import TokenKind, new_token
 from tests.support.intruders import ask, attempt
-from tests.support.secured import Person, secured_node
+from tests.support.rpc import local_node
+from tests.support.secured import ADMIN, Person, secured_node
 from tests.support.virtual_time import now_s, on_virtual_time
 
 ISSUER = "https://id.example"
@@ -132,3 +134,17 @@ async def test_a_jwt_is_invalid_only_after_a_load_has_missed_its_key(
         assert await reason("b", 0) == ""
         assert await reason("c", 0) == "UNAUTHENTICATED"
         assert await reason("c", 600) == "UNAUTHENTICATED"
+
+
+@on_virtual_time
+async def test_the_first_token_is_not_rejected_between_the_election_and_its_registration() -> None:
+    level = bootstrap.LEVEL  # only the highest level is raised automatically
+    async with local_node(
+        level=level, admin_token_hash=ADMIN.secret_hash, certificates=object()
+    ) as node:
+        admin = Person(node.stubs.channel, ADMIN)
+        stranger = Person(node.stubs.channel, new_token(TokenKind.ACCESS))
+        assert (await attempt(admin, "Auth/WhoAmI")).reason == "NO_LEADER"
+        assert (await attempt(stranger, "Auth/WhoAmI")).reason == "UNAUTHENTICATED"
+        await node.server.levels.raise_to(level)
+        assert (await attempt(admin, "Auth/WhoAmI")).reason == ""

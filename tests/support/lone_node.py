@@ -130,7 +130,7 @@ def _wait_until_it_serves(
             try:
                 open_session(request, timeout=START_S, metadata=metadata)
             except grpc.RpcError as error:
-                too_early = error.code() is grpc.StatusCode.UNAUTHENTICATED  # no rules yet
+                too_early = error.code() is grpc.StatusCode.UNAVAILABLE  # no rules yet
                 if not too_early or time.monotonic() > deadline:
                     raise
                 time.sleep(0.05)

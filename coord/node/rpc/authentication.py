@@ -25,6 +25,7 @@ from coord.common.records import NamedTuple
 from coord.core.auth.queries import (
     get_token,
     is_certificate_revoked,
+    knows_secret,
     principal_of_secret,
     user_behind,
 )
@@ -43,7 +44,7 @@ from coord.node.rpc.call import (
 from coord.node.rpc.credentials import credentials_in, secret_hash_in
 from coord.node.rpc.intake import UNREAD_BYTES
 from coord.node.runtime import errors
-from coord.node.runtime.errors import CallError, ServiceReason
+from coord.node.runtime.errors import CallError, Code, ServiceReason
 from coord.node.runtime.shares import Shares
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.forward_keys import ForwardKeys
@@ -59,6 +60,7 @@ UNKNOWN_TOKEN: Final = (
     "a new one (coord token create), or log in again"
 )
 REVOKED: Final = "the certificate of this connection was revoked"
+_NOT_REGISTERED: Final = "the cluster has not registered the administrator's token yet; try again"
 _LOOK_FOR_S: Final = 0.5  # the least time that a node waits for an unknown token
 _MAX_USUAL_AGE_MS: Final = 3_000  # of the state of a node that hears from a leader
 _LOOK_AGAIN_S: Final = 0.02
@@ -78,6 +80,7 @@ class Secrets(NamedTuple):
     secured: bool = False
     forward_keys: ForwardKeys | None = None
     jwts: JwtChecker | None = None
+    admin_token_hash: bytes = b""  # see `coord.node.runtime.bootstrap`
 
 
 class Authenticator:
@@ -207,9 +210,21 @@ class Authenticator:
                 now, age_ms = loop.time(), self._age_ms()
                 is_current = age_ms is not None and age_ms <= (now - began) * 1_000
                 if is_current and now >= min(began + _LOOK_FOR_S, give_up_at):
+                    self._check_registered(call)
                     raise self._refused(call, errors.unauthenticated(why))
                 if now >= give_up_at:
                     raise errors.catching_up()
+
+    def _check_registered(self, call: Call) -> None:
+        """Raise a retryable CallError if the call has the token from this node's settings, and the
+        cluster has yet to register it. A new cluster's state is current as soon as it has a leader,
+        but the token arrives two commits later."""
+        configured = self._secrets.admin_token_hash
+        if not configured or knows_secret(self._host.state, configured):
+            return
+        if secret_hash_in(credentials_in(call.metadata)) == configured:
+            # Clients of every release retry this reason.
+            raise CallError(Code.UNAVAILABLE, ServiceReason.NO_LEADER, _NOT_REGISTERED)
 
     def _patience_s(self) -> float:
         """Return how long to wait for a leader to confirm the state. That takes a few heartbeats,

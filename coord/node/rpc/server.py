@@ -31,6 +31,7 @@ from coord.node.rpc.access import Rules
 from coord.node.rpc.audit import EdgeAudit
 from coord.node.rpc.authentication import Authenticator, Secrets
 from coord.node.rpc.call import Service
+from coord.node.rpc.connection_count import ConnectionCount
 from coord.node.rpc.dispatcher import MAX_OPEN_CALLS, Dispatcher, Interceptor
 from coord.node.rpc.etcd.auth import EtcdAuthService
 from coord.node.rpc.etcd.cluster import EtcdClusterService
@@ -149,6 +150,7 @@ STREAMS: Final[tuple[MakeStream, ...]] = (
 INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 """What looks at each call before it is served."""
 
+_UNIX_SOCKETS = ("unix:./", "unix:/")  # the addresses of embedded stores
 _HANDSHAKE_TIMEOUT_MS = 5_000
 _SEALING_DISK_SHARE = 0.7  # of the quota
 
@@ -271,6 +273,7 @@ class RpcServer:
         self._server: grpc.aio.Server | None = None
         self._health: Health | None = None
         self.port = 0
+        self.connections = ConnectionCount(settings.max_connections)
         self._parts: list[Part] = [self.watches, self.output, *self.streams, self._driver]
         self._parts += [one for one in self._services if isinstance(one, Part)]
         self._parts.append(self.history)
@@ -329,6 +332,8 @@ class RpcServer:
             raise OSError(f"cannot listen on {settings.listen}: {error}") from error
         await server.start()
         self._server = server
+        if not settings.listen.startswith(_UNIX_SOCKETS):
+            self.connections.start(self.port)
         self.leadership.refresh()
 
     @property
@@ -383,6 +388,7 @@ class RpcServer:
             secured=settings.certificates is not None,
             forward_keys=None if settings.security is None else settings.security.forward_keys,
             jwts=None if settings.jwt is None else _jwt_checker(settings.jwt),
+            admin_token_hash=settings.admin_token_hash,
         )
 
     def _roots(self) -> bytes:
@@ -442,6 +448,7 @@ class RpcServer:
         server, self._server = self._server, None
         self._driver.rest()
         self._audit.close()
+        self.connections.stop()
         if server is not None:
             await server.stop(grace_s)
         self.proposer.fail_waiting(shutting_down())
@@ -457,7 +464,7 @@ def _jwt_checker(rules: JwtRules) -> JwtChecker:
 
 async def _require_address(address: str) -> None:
     """Raise OSError that says why, if this cannot be listened on: gRPC only says so in its log."""
-    if address.startswith(("unix:./", "unix:/")):  # an embedded store
+    if address.startswith(_UNIX_SOCKETS):
         return
     host, _, port = address.rpartition(":")
     try:
