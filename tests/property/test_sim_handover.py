@@ -1,4 +1,4 @@
-"""Faults of one store, port or clock: leadership moves to a healthy node, and planted bugs are caught."""
+"""Faults of one store, port or clock: a healthy node takes over, and planted bugs are caught."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Faults that affect one part of a simulated node, such as a store, while the rest keeps working."""
+"""Faults of one part of a simulated node, such as a store, while the rest keeps working."""
 
 from __future__ import annotations
 

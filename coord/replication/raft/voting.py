@@ -57,7 +57,7 @@ class Voting:
 
     def _may_ask(self) -> bool:
         leads = self._engine.role is Role.LEADER
-        return self._electorate.votes and not leads and not self._waits
+        return self._electorate.votes and not leads and not self._waits and self._log.vote_is_stored
 
     def _handicap(self, now: float) -> int:
         """Return the condition for which this node yields to fitter ones, or 0. It expires, because
@@ -109,12 +109,15 @@ class Voting:
             self._forced = False
 
     def _on_pre_vote(self, peer_id: str, message: Message) -> None:
+        """Answer a pre-vote. Until its vote is stored, a node neither supports nor begins another
+        election: on a slow disk, each vote would otherwise be outdated before it could be sent."""
         now, wanted = self._now(), message["wanted"]
         own = (self._log.last_term, self._log.last_index)
         candidate = (message["last_term"], message["last_index"])
         granted = (
             self._engine.role is not Role.LEADER
             and not self._election.leader_is_fresh(now)
+            and self._log.vote_is_stored
             and wanted > self._engine.term
             and log_is_current(candidate, own)
         )

@@ -141,14 +141,16 @@ def test_leadership_is_not_handed_back_to_a_slow_node(reason):
     assert cluster.run(3) == ["n1", "n2", "n3"]
 
 
-def test_a_slow_node_wins_an_election_that_no_other_can():
+@pytest.mark.parametrize("sync_ms", [100, 1500])
+@pytest.mark.parametrize(("behind", "winner"), [("n3", "n1"), ("n1", "n3")])
+def test_an_election_that_needs_the_slow_node_succeeds(sync_ms, behind, winner):
     cluster = Cluster()
-    cluster.sync_ms["n1"] = 100
+    cluster.sync_ms["n1"] = sync_ms
     cluster.run(8)
-    cluster.blocked.add(("n2", "n3"))
+    cluster.blocked.add(("n2", behind))
     cluster.run(0.4)
     cluster.kill("n2")
-    assert cluster.run(6) == ["n1", "n2", "n1"]
+    assert cluster.run(6) == ["n1", "n2", winner]
 
 
 # Client ports
