@@ -61,12 +61,12 @@ def _key(config: ServerConfig) -> BackupKey | None:
 
 
 class BackupSchedule:
-    """The schedule of one node. `wall_ns` returns Unix time."""
+    """The schedule of one node. `wall_ms` returns Unix time."""
 
-    def __init__(self, config: ServerConfig, backend: Backend, wall_ns: Callable[[], int]) -> None:
+    def __init__(self, config: ServerConfig, backend: Backend, wall_ms: Callable[[], int]) -> None:
         self._config = config
         self._backend = backend
-        self._wall_ns = wall_ns
+        self._wall_ms = wall_ms
         self._log = structlog.get_logger("coord.backup")
         self._failures = 0
         self._retry_at = 0.0
@@ -105,7 +105,7 @@ class BackupSchedule:
                     self._report(problem)
 
     def _due_slot(self) -> int | None:
-        now_ms = self._wall_ns() // 1_000_000
+        now_ms = self._wall_ms()
         slot = now_ms - now_ms % self._config.backup_interval_ms
         done = backups_of(self._backend.state).slot_unix_ms
         return slot if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS else None
@@ -167,7 +167,7 @@ class BackupSchedule:
     async def _parts_while_leading(self, history: bool) -> AsyncGenerator[pb.BackupPart]:
         backend, leadership = self._backend, self._backend.leadership
         await backend.replicator.read_barrier()
-        term, now_ms = leadership.term, self._wall_ns() // 1_000_000
+        term, now_ms = leadership.term, self._wall_ms()
         copy = backup_parts(backend, is_current=True, unix_ms=now_ms, history=history)
         in_history = False  # its first item arrives before anything is read from the disk
         try:
@@ -208,7 +208,7 @@ class BackupSchedule:
             self._log.error("backup.failed", why=why)
         self._done_at_failure = backups_of(self._backend.state).slot_unix_ms
         activity.error = why.encode(errors="backslashreplace").decode()
-        activity.failed_unix_ms = self._wall_ns() // 1_000_000
+        activity.failed_unix_ms = self._wall_ms()
 
     def _clear(self) -> None:
         activity = self._backend.backups

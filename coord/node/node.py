@@ -127,7 +127,7 @@ class Node:
         self._start_wiper()
         self._start_copier()
         if self.config.backup_destination:
-            schedule = BackupSchedule(self.config, self.server.backend, self._machine.wall_ns)
+            schedule = BackupSchedule(self.config, self.server.backend, self.server.clock.wall_ms)
             self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
         if self.config.http_listen:
             exporter = make_exporter(self.config, self.server, lambda: not self._why_not_ready())
@@ -149,8 +149,8 @@ class Node:
             if self.config.http_listen:  # first, because loading a large state takes a while
                 await self._probes.start(self.config.http_listen)
             check_backup_settings(self.config)
-            self.security = self._load_security()
             clock = ClusterClock(self._machine.monotonic_ns, self._machine.wall_ns)
+            self.security = self._load_security(clock)
             self._server = server = RpcServer(self._settings(), self._make_replicator, clock)
             self._disposal.watch(server.state_machine.machine)
             server.state_machine.on_loaded(self._disposal.watch)
@@ -207,7 +207,7 @@ class Node:
         is_set_up = not config.admin_token_hash or guarded(self.server.state_machine.state)
         return why or ("" if is_set_up else "starting")
 
-    def _load_security(self) -> NodeSecurity | None:
+    def _load_security(self, clock: ClusterClock) -> NodeSecurity | None:
         config = self.config
         if config.tls_dir is None:
             return None
@@ -218,6 +218,7 @@ class Node:
             host=config.forwarding_host(),
             clients_need_certificates=config.client_certificates,
             log=self._log,
+            clock=clock,
         )
 
     def _settings(self) -> ServerSettings:

@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from coord.common.ratelimit import LogLimiter
+from coord.node.runtime.cluster_clock import ClusterClock
 from coord.pb.auth_pb2 import JoinResponse
 from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.tls import PeerSecurity
 from coord.security.channels import Pem, Security
-from coord.security.node_certificates import NodeCertificates, utc_now
+from coord.security.node_certificates import NodeCertificates
 from coord.security.node_files import CertificateError, NodeFiles
 from coord.security.signing import IssuedCertificate, NodeAuthority
 
@@ -51,16 +52,19 @@ class NodeSecurity:
         clients_need_certificates: bool,
         log: Any,
         host: str = "",
+        clock: ClusterClock | None = None,
     ) -> None:
+        self._clock = clock or ClusterClock()
         self.clients_need_certificates = clients_need_certificates
-        self.certificates = NodeCertificates(directory, cluster_id, node_id, host=host)
+        self.certificates = NodeCertificates(directory, cluster_id, node_id, self._now, host=host)
         self.forward_keys = ForwardKeys()
         self.peers = PeerSecurity(self.certificates, self.forward_keys)
         self._log = log
-        clock = asyncio.get_running_loop().time
-        self._limiter = LogLimiter(clock, burst=1, interval_s=_WARN_AGAIN_S)
+        self._limiter = LogLimiter(
+            asyncio.get_running_loop().time, burst=1, interval_s=_WARN_AGAIN_S
+        )
         self._failed_looks = 0
-        self.authority = NodeAuthority(directory, cluster_id)
+        self.authority = NodeAuthority(directory, cluster_id, self._now)
         self.ask_leader: AskLeader = _nobody
         self._renew_at_s = self._upgrade_at_s = 0.0
         self._use(self.certificates.files)
@@ -81,7 +85,8 @@ class NodeSecurity:
     async def watch(self) -> None:
         """Follow the files until cancelled."""
         while True:
-            await self._renew()
+            if self._clock.is_checked():  # a certificate dated in the future would lock it out
+                await self._renew()
             self._warn_if_it_expires_soon()
             await asyncio.sleep(LOOK_AGAIN_S)
             try:
@@ -103,7 +108,7 @@ class NodeSecurity:
             self._upgrade_at_s = now_s + RETRY_UPGRADE_S  # there may be no leader yet
         try:
             if await asyncio.to_thread(self.authority.can_sign):
-                await asyncio.to_thread(self.authority.renew_own, utc_now())
+                await asyncio.to_thread(self.authority.renew_own, self._now())
             elif await asyncio.to_thread(self.authority.is_renewable):
                 await self._renew_through_leader()
         except (OSError, ValueError) as error:
@@ -114,7 +119,7 @@ class NodeSecurity:
         found = await self.ask_leader(await asyncio.to_thread(self.authority.request))
         if found is not None:
             issued = IssuedCertificate(found.certificate, found.roots)
-            await asyncio.to_thread(self.authority.adopt, issued, utc_now())
+            await asyncio.to_thread(self.authority.adopt, issued, self._now())
 
     async def look_again(self) -> None:
         """Use the files as they are now. Raises CertificateError if that is impossible; then the
@@ -122,6 +127,9 @@ class NodeSecurity:
         if await asyncio.to_thread(self.certificates.look_again):
             self._use(self.certificates.files)
             self._log.info("node.certificates_replaced", expires_at=str(self.expires_at))
+
+    def _now(self) -> dt.datetime:
+        return dt.datetime.fromtimestamp(self._clock.wall_ms() / 1000, dt.UTC)
 
     def _use(self, files: NodeFiles) -> None:
         self._pem = Pem(files.roots, files.certificate, files.key)
@@ -135,7 +143,7 @@ class NodeSecurity:
             self._log.error("node.certificates_not_replaced", why=str(error))
 
     def _warn_if_it_expires_soon(self) -> None:
-        files, left = self.certificates.files, self.expires_at - utc_now()
+        files, left = self.certificates.files, self.expires_at - self._now()
         if left > EXPIRES_SOON:
             return
         if files.is_secret and left > (files.expires_at - files.begins_at) / 4:

@@ -92,6 +92,7 @@ class Authority:
         *,
         days: int = CERTIFICATE_DAYS,
         legacy: bool = False,
+        now: dt.datetime | None = None,
     ) -> bytes:
         """Return a certificate (PEM) for a public key. It does not outlive the authority. With
         `legacy`, the certificate of a node has `PEER_USAGE`."""
@@ -110,6 +111,7 @@ class Authority:
                 public_key,
                 days,
                 self.certificate.not_valid_after_utc,
+                now,
             )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
@@ -168,8 +170,9 @@ def _begin(
     public_key: ec.EllipticCurvePublicKey,
     days: int,
     at_most: dt.datetime | None = None,
+    now: dt.datetime | None = None,
 ) -> x509.CertificateBuilder:
-    now = dt.datetime.now(dt.UTC)
+    now = now or dt.datetime.now(dt.UTC)
     ends = now + dt.timedelta(days=days)
     return (
         x509.CertificateBuilder()

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from coord.common.textfiles import read_pem
 from coord.security.authority import Authority
 from coord.security.identity import Holder, Identity
+from coord.security.node_certificates import utc_now
 from coord.security.node_files import (
     AUTHORITY_KEY_FILE,
     CERTIFICATE_FILE,
@@ -86,7 +87,10 @@ class NodeAuthority:
 
     The owner sets `is_upgraded`, which tells whether all members accept standard certificates."""
 
-    def __init__(self, directory: Path, cluster_id: str) -> None:
+    def __init__(
+        self, directory: Path, cluster_id: str, now: Callable[[], dt.datetime] = utc_now
+    ) -> None:
+        self._now = now
         self.is_upgraded: Callable[[], bool] = lambda: False
         self._directory = directory
         self._cluster_id = cluster_id
@@ -106,7 +110,9 @@ class NodeAuthority:
     ) -> IssuedCertificate:
         """Return what a new node needs. Raises OSError and ValueError if this node cannot sign."""
         identity = Identity(self._cluster_id, Holder.NODE, node_id)
-        certificate = self._load().sign(identity, key, hosts, legacy=self._needs_legacy())
+        certificate = self._load().sign(
+            identity, key, hosts, legacy=self._needs_legacy(), now=self._now()
+        )
         return IssuedCertificate(certificate + self._links(), self._read(ROOTS_FILE))
 
     def renew_own(self, now: dt.datetime) -> bool:
@@ -122,7 +128,7 @@ class NodeAuthority:
         identity, key = identity_of(own), own.public_key()
         if identity is None or not isinstance(key, ec.EllipticCurvePublicKey):
             return False
-        fresh = authority.sign(identity, key, _hosts_of(own), legacy=legacy)
+        fresh = authority.sign(identity, key, _hosts_of(own), legacy=legacy, now=self._now())
         ends = x509.load_pem_x509_certificate(fresh).not_valid_after_utc
         if ends <= own.not_valid_after_utc and not is_outdated:
             return False  # the authority expires too: it has to be replaced

@@ -93,7 +93,7 @@ async def test_restore_a_backup(operator: Operator, tmp_path: Path) -> None:
     async def scheduled_backups() -> int:
         config = nodes.config().model_copy(update={"backup_destination": str(tmp_path / "due")})
         for server in servers:
-            await BackupSchedule(config, server.backend, lambda: 10**18).step()
+            await BackupSchedule(config, server.backend, lambda: 10**12).step()
         return len(files_in(tmp_path / "due"))
 
     assert await scheduled_backups() == 0

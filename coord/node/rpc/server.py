@@ -225,7 +225,11 @@ class RpcServer:
         self._audit = EdgeAudit(self._send_notes, self._state)
         self._rules = Rules(self.state_machine, self._audit, self.replicator.age_ms)
         self.authenticator = Authenticator(
-            self._secrets(), self.state_machine, self._audit.refused, age_ms=self.replicator.age_ms
+            self._secrets(),
+            self.state_machine,
+            self._audit.refused,
+            wall_ms=self.clock.wall_ms,
+            age_ms=self.replicator.age_ms,
         )
         self._callers = StreamCallers(self.authenticator.problem, asyncio.get_running_loop())
         self._dispatcher = Dispatcher(

@@ -76,11 +76,6 @@ class ClusterClock:
         """Return False while a node that has just started waits for the time of its peers."""
         return self.peers is None or self.peers.is_checked(self.machine_ms())
 
-    def machine_is_right(self) -> bool:
-        """Return whether code that reads this machine's clock directly may rely on it."""
-        own_ms = self.machine_ms()
-        return self.peers is None or (self.is_checked() and self.peers.correct(own_ms) == own_ms)
-
     def start(self) -> None:
         """Start the clock from the last stamp, because this node became leader."""
         if not self._running:

@@ -41,7 +41,7 @@ class Scheduled:
         self.restart()
 
     def restart(self) -> None:
-        self.schedule = BackupSchedule(self._config, self.backend, lambda: self._now_ms * 10**6)
+        self.schedule = BackupSchedule(self._config, self.backend, lambda: self._now_ms)
 
     async def step(self, hour: float) -> list[int]:
         """Write something and run the schedule at this time. Return the hours of all files."""

@@ -7,11 +7,13 @@ import datetime as dt
 import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import structlog
 
 from coord.node import security as node_security
+from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.security import NodeSecurity
 from coord.pb.auth_pb2 import JoinResponse
 from coord.security.identity import Holder, Identity
@@ -114,3 +116,25 @@ async def test_a_node_without_the_key_of_the_authority_renews_without_blocking(
     await asyncio.gather(watching, return_exceptions=True)
     assert readers
     assert threading.main_thread() not in readers
+
+
+async def test_a_renewed_certificate_is_dated_by_the_majority(tmp_path, certificates, monkeypatch):
+    monkeypatch.setattr(node_security, "LOOK_AGAIN_S", 0.01)
+    folder = certificates.write(tmp_path, "n1", days=30)
+    (folder / "ca.key").touch(0o600)
+    (folder / "ca.key").write_bytes(certificates.authority.key_pem)
+    clock, asked, ahead = ClusterClock(), [], dt.timedelta(days=25)
+    security = NodeSecurity(
+        folder, CLUSTER, "n1", clients_need_certificates=False, log=Mock(), clock=clock
+    )
+    clock.peers = Mock(
+        correct=lambda own_ms: own_ms + (len(asked) > 2) * ahead.days * 86_400_000,
+        is_checked=lambda own_ms: asked.append(own_ms) or len(asked) > 2,
+    )
+    before = security.certificates.files
+    watching = asyncio.create_task(security.watch())
+    try:
+        await eventually(lambda: security.certificates.files is not before)
+    finally:
+        watching.cancel()
+    assert (security.certificates.files.begins_at - before.begins_at).days == ahead.days
