@@ -100,6 +100,7 @@ nav:
       - operations/backup.md
       - operations/performance.md
       - operations/capacity.md
+      - operations/degraded-nodes.md
       - operations/slow-networks.md
       - operations/erasure.md
       - operations/recovery.md

@@ -26,6 +26,7 @@ def make_exporter(
 
     replicator = server.replicator
     node = Node(server.backend, server.call_counts, replicator.status(), is_ready, Histogram())
+    node.connections = server.connections
     if isinstance(replicator, PySyncObjReplicator) and config.data_dir is not None:
         node.wal_syncs = replicator.sync_times
         node.free_disk_bytes = DiskSpace(config.data_dir).free_bytes

@@ -707,7 +707,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.MemberLevel.highest": "The highest level that the member supports.",
     "coord.v1.MemberLevel.known": "Whether the member is connected to the leader. If not, `highest` is meaningless.",
     "coord.v1.MemberStatus.address": "The client address.",
-    "coord.v1.MemberStatus.alarms": "Stable codes for problems that need an operator: DISK_FULL, SNAPSHOT_FAILED, LOG_TOO_LARGE, BACKUP_FAILED, VALUES_MISSING, VALUES_LOST, DISK_STALLED, DISK_FAILING.",
+    "coord.v1.MemberStatus.alarms": "Stable codes for problems that need an operator: DISK_FULL, SNAPSHOT_FAILED, LOG_TOO_LARGE, BACKUP_FAILED, VALUES_MISSING, VALUES_LOST, DISK_STALLED, DISK_FAILING, DISK_SLOW, CLIENT_PORT_UNREACHABLE, CLOCK_WRONG.",
     "coord.v1.MemberStatus.certificate_expires_unix_ms": "When the node's certificate expires, in Unix time; 0 without TLS.",
     "coord.v1.MemberStatus.checked_index": "The last applied index at which this node confirmed that a majority, including itself, had identical state; 0 = none since it started.",
     "coord.v1.MemberStatus.note": "A human-readable note on anything unusual, such as that none of the node's addresses is reachable.",

@@ -126,12 +126,21 @@ groups:
   - name: coord-storage
     rules:
       - alert: CoordNodeAlarm
-        expr: coord_alarm{alarm!="BACKUP_FAILED"} == 1
+        expr: coord_alarm{alarm!~"BACKUP_FAILED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.instance }} reports {{ $labels.alarm }}."
           runbook: docs/operations/alerts.md#coordnodealarm
+
+      - alert: CoordNodeDegraded
+        expr: |
+          max_over_time(coord_alarm{alarm=~"DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"}[2m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} reports {{ $labels.alarm }}."
+          runbook: docs/operations/alerts.md#coordnodedegraded
 
       - alert: CoordDiskFilling
         expr: |

@@ -165,6 +165,18 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="CoordNodeAlarm"}', value: 1}]
 
+  - name: CoordNodeDegraded fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="DISK_SLOW"}', values: 1x3 0 1x6}
+      - {series: 'coord_alarm{job="c", instance="n2", alarm="CLIENT_PORT_UNREACHABLE"}', values: 1x10}
+      - {series: 'coord_alarm{job="c", instance="n3", alarm="CLOCK_WRONG"}', values: 1x10}
+      - {series: 'coord_alarm{job="c", instance="brief", alarm="DISK_SLOW"}', values: 0x4 1 1 0x4}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="CoordNodeDegraded"}', value: 3}]
+
   - name: CoordQuotaNearlyFull fires
     interval: 1m
     input_series:

@@ -218,6 +218,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "coord.common.cron",
         "coord.common.months",
         "coord.embedded",
         "coord.client.embedded_store",

@@ -56,6 +56,14 @@ _ALARM_ADVICE: Final = {
     "BACKUP_FAILED": "See the check `backups`, and the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }
+# The cluster works around these faults, so they are only warnings.
+_DEGRADED_ADVICE: Final = {
+    "DISK_SLOW": "Its syncs take much longer than another node's. Check the disk's IOPS limit, and "
+    "look for other programs that use the disk.",
+    "CLIENT_PORT_UNREACHABLE": "Most nodes cannot connect to {address}. Check the firewall and the "
+    "node's `listen` setting.",
+    "CLOCK_WRONG": "Synchronize its clock with NTP. Until then, it uses the majority's time.",
+}
 
 
 class Status(StrEnum):
@@ -191,7 +199,8 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
             yield Result(
                 Status.PROBLEM,
                 one.note or f"no response at {one.address}",
-                "Start the node or check its network. If it is gone, run `coord member replace`.",
+                ("See the node's log." if one.note else "Start the node or check its network.")
+                + " If it is gone, run `coord member replace`.",
                 one.id,
             )
         elif one.role == "learner":
@@ -216,8 +225,11 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
 def _alarms(evidence: Evidence) -> Iterator[Result]:
     for one in evidence.reachable:
         for alarm in one.alarms:
-            advice = _ALARM_ADVICE.get(alarm, "See the node's log.")
-            yield Result(Status.PROBLEM, alarm, advice, one.id)
+            if advice := _DEGRADED_ADVICE.get(alarm):
+                yield Result(Status.WARNING, alarm, advice.format(address=one.address), one.id)
+            else:
+                advice = _ALARM_ADVICE.get(alarm, "See the node's log.")
+                yield Result(Status.PROBLEM, alarm, advice, one.id)
     yield Result(Status.OK, "none")
 
 

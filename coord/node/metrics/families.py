@@ -14,6 +14,7 @@ from coord.common import histogram
 from coord.core.state import State
 from coord.node.metrics.tokens import TokenExpiry
 from coord.node.rpc.call_counts import CallCounts
+from coord.node.rpc.connection_count import ConnectionCount
 from coord.node.rpc.services.context import Backend
 from coord.replication.port import ReplicaStatus
 
@@ -31,6 +32,7 @@ class Node:
     loop_lag: histogram.Histogram
     wal_syncs: histogram.Histogram | None = None
     free_disk_bytes: Callable[[], int] | None = None
+    connections: ConnectionCount | None = None
     leader_changes: int = 0
     token_expiry: TokenExpiry = field(default_factory=TokenExpiry)
     peer_backup_intervals_ms: dict[str, int] = field(default_factory=dict)

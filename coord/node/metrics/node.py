@@ -8,6 +8,7 @@ from importlib.metadata import version
 from typing import Final
 
 from coord.node.metrics.families import Counter, Durations, Family, Gauge, LabelValues, Node
+from coord.node.runtime.logs import dropped_log_lines
 from coord.node.runtime.state_quota import Usage, is_limited
 from coord.replication.port import PeerProgress, Role
 from coord.security.bundle import ends_at, read_bundle
@@ -16,8 +17,11 @@ from coord.security.chains import trust_path
 # These are exported as 0 while they are not raised. Any other alarm appears when it is raised.
 _ALARMS: Final = (
     "BACKUP_FAILED",
+    "CLIENT_PORT_UNREACHABLE",
+    "CLOCK_WRONG",
     "DISK_FAILING",
     "DISK_FULL",
+    "DISK_SLOW",
     "DISK_STALLED",
     "LOG_TOO_LARGE",
     "SNAPSHOT_FAILED",
@@ -249,5 +253,20 @@ NODE: Final[tuple[Family, ...]] = (
         "coord_backups_running",
         "Backups that the node is producing.",
         lambda node: node.backend.backups.running,
+    ),
+    Gauge(
+        "coord_client_connections",
+        "Open connections to the client port, sampled every few seconds.",
+        lambda node: node.connections.open if node.connections else None,
+    ),
+    Gauge(
+        "coord_client_connections_limit",
+        "The most connections that the client port accepts.",
+        lambda node: node.connections.limit if node.connections else None,
+    ),
+    Counter(
+        "coord_log_lines_dropped_total",
+        "Log lines that were dropped because standard error was not being read.",
+        lambda _: dropped_log_lines(),
     ),
 )

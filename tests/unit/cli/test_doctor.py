@@ -121,6 +121,10 @@ FAULTS = [
     ("quorum", WARNING, "n3: is 19,000 log entries behind", evidence({"applied_index": 1_000})),
     ("hold", PROBLEM, "on hold after a restore", evidence(status={"on_hold": True})),
     ("alarms", PROBLEM, "n3: DISK_FULL", evidence({"alarms": ("DISK_FULL",)})),
+    *[
+        ("alarms", WARNING, f"n3: {alarm}", evidence({"alarms": (alarm,)}))
+        for alarm in ("DISK_SLOW", "CLIENT_PORT_UNREACHABLE", "CLOCK_WRONG")
+    ],
     ("alarms", PROBLEM, "n3: OF_A_LATER_RELEASE", evidence({"alarms": ("OF_A_LATER_RELEASE",)})),
     ("disk-sync", WARNING, "n3: a sync takes 30 ms", evidence(node={"sync_median_us": 30_000})),
     ("disk-sync", PROBLEM, "200 ms", evidence(node={"sync_median_us": 200_000})),
