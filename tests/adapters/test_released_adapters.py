@@ -13,13 +13,17 @@ LARGER_WEBHOOKS = (
     "coord.integrations.webhooks.app:webhook_app:"
     " the default of max_body_bytes was 1048576, is None"
 )
-CORRECTED = {"0.3.0": [], "0.4.0": [LARGER_WEBHOOKS], "0.5.0": [], "0.6.0": []}
+CORRECTED = {"0.3.0": [], "0.4.0": [LARGER_WEBHOOKS], "0.5.0": [], "0.6.0": [], "0.7.0": []}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "more_extras"),
-    [("0.3.0", ()), ("0.4.0", ("dask",)), ("0.5.0", ("dask", "sql")), ("0.6.0", ("dask", "sql"))],
+    [
+        ("0.3.0", ()),
+        ("0.4.0", ("dask",)),
+        *((one, ("dask", "sql")) for one in ("0.5.0", "0.6.0", "0.7.0")),
+    ],
 )
 def test_everything_released_is_still_offered(release: str, more_extras: tuple[str, ...]) -> None:
     needs_extra("a2a", "langgraph", "openai-agents", "pydantic-ai", *more_extras)

@@ -4,7 +4,8 @@
 
 The release runs `record` with its own node, client and worker. The archives in data/ must never be
 recorded again, and their journals need the handlers here to stay as they are. The other
-`in_flight_*` modules add the work that release 0.3.0 could not run."""
+`in_flight_*` modules add the work that release 0.3.0 could not run. All of them return their facts
+under one set of names, so a new module must not reuse a name."""
 
 from __future__ import annotations
 
@@ -246,10 +247,12 @@ async def record(folder: Path) -> None:
     """Write the directories n1 and backup, a SQL database, and facts.json with the work's ids."""
     # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
     from tests.compat import (
+        in_flight_framework_state,
         in_flight_frameworks,
         in_flight_level9,
         in_flight_level10,
         in_flight_level11,
+        in_flight_level12,
     )
 
     admin = new_token(TokenKind.ACCESS)
@@ -264,12 +267,15 @@ async def record(folder: Path) -> None:
                 facts |= await in_flight_level9.start(client, connect)
                 facts |= await in_flight_level10.start(client, folder)
                 await in_flight_frameworks.start(client)
-                facts |= await in_flight_level11.start(client)
+                facts |= await in_flight_framework_state.start(client)
+                facts |= await in_flight_level12.start(client)
+                facts |= await in_flight_level11.start(client)  # last, as it begins a backoff
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
             facts |= await start_plain_tasks(client) | await store_data(client)
             facts |= await in_flight_level10.start_plain_tasks(client)
+            facts |= await in_flight_level12.start_plain_tasks(client)
             states = {task.state for task in await client.tasks.list()}
             assert states == {one for one in TaskState if one > 0}, states
             idle = {serial_of(facts[name]) for name in ("order", "dead", "parent", "undecided")}
@@ -293,7 +299,8 @@ def main(commit: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         build, out = extract(commit, Path(temporary)), Path(temporary, "out")
         install_in(build)
-        build.run("-c", f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))")
+        script = f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))"
+        build.run("-c", script, timeout_s=300)
         with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
             for name in ("n1", "backup", "shop.db", "facts.json"):
                 archive.add(out / name, name)

@@ -186,8 +186,10 @@ async def reply(ctx: Context) -> list[str]:
 
 
 @asynccontextmanager
-async def deployed(client: Client, edition: str) -> AsyncIterator[Path]:
-    """Run a worker that keeps releases, and yield its ledger."""
+async def deployed(
+    client: Client, edition: str, source: str = KEPT_APP, option: str = "--keep-releases"
+) -> AsyncIterator[Path]:
+    """Run a worker that stores its release, and yield its ledger."""
     env = os.environ | {
         "COORD_ENDPOINTS": ",".join(client.endpoints),
         "COORD_TOKEN": (await client.auth.create_token("deployer")).text,
@@ -195,8 +197,8 @@ async def deployed(client: Client, edition: str) -> AsyncIterator[Path]:
     }
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary)
-        (folder / "app.py").write_text(KEPT_APP.replace("EDITION", edition))
-        async with agent_processes.agent(folder, "run", "app.py", "--keep-releases", env=env):
+        (folder / "app.py").write_text(source.replace("EDITION", edition))
+        async with agent_processes.agent(folder, "run", "app.py", option, env=env):
             yield folder / "ledger"
 
 

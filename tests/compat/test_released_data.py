@@ -38,7 +38,7 @@ from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
 
-RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0")
+RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
 OLDEST_AND_NEWEST = [
     RECORDED[0],
     *(pytest.param(one, marks=pytest.mark.long) for one in RECORDED[1:-1]),
@@ -63,13 +63,17 @@ def facts(release: str, tmp_path: Path) -> Facts:
 
 def upgrades_from(*releases: str) -> pytest.MarkDecorator:
     """Run a test on the directory and on the backup of each release, at its level and at the
-    highest. CI takes two cases each of the oldest and the newest, and rolls back to the oldest."""
+    highest. CI takes two cases each of the first and the latest recorded release, and rolls back
+    to these with the work that they introduced. Of a release in between, it takes only the
+    directory, with the work that was new in it."""
     ways = [*product(("directory", "backup"), (False, True), [False]), ("directory", False, True)]
     in_ci = {
         (release, *way)
-        for release in (releases[0], releases[-1])
+        for release in (RECORDED[0], RECORDED[-1])
         for way in (("directory", False, release == releases[0]), ("backup", True, False))
     }
+    if releases[0] in RECORDED[1:-1]:
+        in_ci.add((releases[0], "directory", False, False))
     cases = [(release, *way) for release in releases for way in ways]
     return pytest.mark.parametrize(
         ("release", "source", "raise_level", "rolls_back"),

@@ -35,7 +35,7 @@ TESTS = {
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The release's manual, examples and tests, with links to the rest of this checkout."""
-    commit = RELEASES["0.6.0"]
+    commit = [*RELEASES.values()][-1]
     if why := why_missing(commit):
         pytest.skip(why)
     folder = tmp_path_factory.mktemp("docs")

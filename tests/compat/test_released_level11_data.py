@@ -65,7 +65,7 @@ async def finish_workspaces(client: Client, facts: Facts, source: str) -> None:
     project = ["bin", "large", "link"]
     assert await resumed(client, facts["develop"]) == [[*project, "notes"], project]
     holder, waiter = facts["notes_holder"], facts["notes_waiter"]
-    if source == "backup":
+    if source == "backup" and facts["level"] < 12:  # later, the lock survives a restore
         assert await result_of(client, waiter) == "a.c."
         await rerun_after_lost_lock(client, holder)
         assert await result_of(client, holder) == "a.c.b."
@@ -118,7 +118,7 @@ def check_nothing_ran_twice() -> None:
     assert sorted(others) == ["invoice", "model", "poll"]
 
 
-@upgrades_from("0.6.0")
+@upgrades_from("0.6.0", "0.7.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,

@@ -7,6 +7,7 @@ import asyncio
 import json
 import sys
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
@@ -22,30 +23,38 @@ from tests.support.old_build import RELEASES, Build
 pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(900)]
 
 START_WORK = """
-import asyncio, json, sys
+import asyncio, importlib, json, sys
 from pathlib import Path
 from agentnode.sdk.connections import provided
 from coord.client import Client
-from tests.compat import in_flight, in_flight_level11 as app
+from tests.compat import in_flight
+
+app = importlib.import_module(sys.argv[3])
 
 async def main():
     in_flight.outage.add("provider")
     async with Client(sys.argv[1], timeout_ms=60_000) as client:
         with provided(lambda: client):
-            return await app.start(client)
+            facts = await app.start(client)
+    if hasattr(app, "start_plain_tasks"):
+        options = {"session_ttl_ms": in_flight.DAY_MS, "end_session": False}
+        async with Client(sys.argv[1], timeout_ms=60_000, **options) as client:
+            facts |= await app.start_plain_tasks(client)
+    return facts
 
 Path(sys.argv[2]).write_text(json.dumps(asyncio.run(main())))
 """
 
 
-def start_work(old: Build, addresses: str, file: Path) -> recorded.Facts:
+def start_work(old: Build, module: ModuleType, addresses: str, file: Path) -> recorded.Facts:
+    """Let a release start the work of an `in_flight_*` module."""
     in_flight.install_in(old)
-    old.run("-c", START_WORK, addresses, str(file), timeout_s=300)
+    old.run("-c", START_WORK, addresses, str(file), module.__name__, timeout_s=300)
     return json.loads(file.read_text()) | {"python": sys.version}
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
-@pytest.mark.parametrize("release", ["0.6.0"])
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
 async def test_locks_workspaces_and_budgets_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:
@@ -53,7 +62,7 @@ async def test_locks_workspaces_and_budgets_survive_a_rolling_upgrade(
     old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     addresses = endpoints(nodes.cluster)
-    facts = await asyncio.to_thread(start_work, old, addresses, tmp_path / "facts.json")
+    facts = await asyncio.to_thread(start_work, old, app, addresses, tmp_path / "facts.json")
     in_flight.paid.clear()
     in_flight.outage.clear()
     async with Client(addresses, timeout_ms=60_000) as client, under_load(nodes) as load:

@@ -1,4 +1,4 @@
-"""The steps of docs/operations/upgrading.md on real nodes and workers, starting from 0.6.0.
+"""The steps of docs/operations/upgrading.md on real nodes and workers.
 
 In each stage, nodes or workers are replaced while steps are running under locks, in workspaces and
 on kept releases. Other runs wait for those locks, or for a hard budget. Each stage also starts new
@@ -166,10 +166,11 @@ async def replace_nodes(nodes: MixedCluster, build: Build) -> None:
 
 
 @pytest.mark.parametrize("ending", ["rollback", "raise"])
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
 async def test_running_work_survives_the_replacement_of_nodes_and_workers(
-    start: Start, releases: dict[str, Build], tmp_path: Path, ending: str
+    start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:
-    old = releases[RELEASES["0.6.0"]]
+    old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     async with (
         Client(endpoints(nodes.cluster), timeout_ms=60_000) as client,

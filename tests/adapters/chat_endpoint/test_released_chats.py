@@ -17,10 +17,11 @@ from agentnode.sdk.connections import provided
 from coord.client import Client
 from coord.integrations.chat.attachments import Upload
 from coord.integrations.chat.posting import Message, post
-from tests.compat import in_flight_level9
+from tests.compat import in_flight_framework_state, in_flight_level9
 from tests.compat.in_flight import paid, until, working
 from tests.compat.in_flight_frameworks import ASSISTANTS, TEA, agent, chat_with
 from tests.compat.test_released_data import unpack, upgraded
+from tests.compat.test_released_level10_data import resumed
 from tests.support import chat_overlap
 from tests.support.chat import Site
 from tests.support.old_build import extract, why_missing
@@ -36,7 +37,9 @@ from tests.support.rpc import local_node
         pytest.param("0.5.0", "directory", False, marks=pytest.mark.long),
         pytest.param("0.5.0", "backup", True, marks=pytest.mark.long),
         pytest.param("0.6.0", "directory", False, marks=pytest.mark.long),
-        ("0.6.0", "backup", True),
+        pytest.param("0.6.0", "backup", True, marks=pytest.mark.long),
+        pytest.param("0.7.0", "directory", False, marks=pytest.mark.long),
+        ("0.7.0", "backup", True),
     ],
 )
 async def test_only_the_approved_tool_and_the_last_model_call_run(
@@ -54,6 +57,26 @@ async def test_only_the_approved_tool_and_the_last_model_call_run(
             assert paid == ["buy", "model 2"], framework
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("source", "raise_level"),
+    [("directory", False), pytest.param("backup", True, marks=pytest.mark.long)],
+)
+@pytest.mark.parametrize("release", ["0.7.0"])
+async def test_the_state_of_tools_and_an_incremental_thread_are_restored(
+    tmp_path: Path, release: str, source: str, raise_level: bool
+) -> None:
+    app, facts = in_flight_framework_state, unpack(release, tmp_path)
+    async with (
+        upgraded(facts, tmp_path, source, raise_level) as (client, *_),
+        working(client, app.agent),
+    ):
+        for framework in app.FRAMEWORKS:
+            assert await resumed(client, facts[f"basket_{framework}"]) == ["tea", "2.50"]
+        assert paid == []
+        assert await app.extend_thread(client, "last") == [*app.LINES, "last"]
+
+
 def regenerate(site: Site, text: str, message_id: str):
     message = {"id": message_id, "role": "user", "parts": [{"type": "text", "text": text}]}
     body = {"id": site.name, "messages": [message], "trigger": "regenerate-message"}
@@ -62,7 +85,8 @@ def regenerate(site: Site, text: str, message_id: str):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "release", ["0.4.0", *(pytest.param(one, marks=pytest.mark.long) for one in ("0.5.0", "0.6.0"))]
+    "release",
+    ["0.4.0", *(pytest.param(one, marks=pytest.mark.long) for one in ("0.5.0", "0.6.0", "0.7.0"))],
 )
 async def test_released_turns_can_be_replaced_unless_they_have_acted(
     tmp_path: Path, release: str
