@@ -184,12 +184,22 @@ async def assert_wall_clock(cluster: ClusterUnderTest, ahead_ms: int) -> None:
     assert before_ms - 100 < found_ms < time.time() * 1_000 + 100
 
 
+async def until_jump_is_accepted(cluster: ClusterUnderTest, ahead_ms: int) -> None:
+    """The leader keeps the majority's previous time until a peer reports the same jump."""
+    deadline = time.monotonic() + 60
+    while abs(await leaders_wall_ms(cluster) - ahead_ms - time.time() * 1_000) > 60_000:
+        assert time.monotonic() < deadline, "the leader did not follow the majority's clocks"
+        await asyncio.sleep(0.05)
+
+
 async def test_a_wall_clock_jumps_and_is_set_right(cluster: ClusterUnderTest) -> None:
     day_ms = 24 * 3_600_000
     nemesis = make("wall-jump", "all", cluster, -day_ms)
     await nemesis.begin()
+    await until_jump_is_accepted(cluster, ahead_ms=-day_ms)
     await assert_wall_clock(cluster, ahead_ms=-day_ms)
     await nemesis.end()
+    await until_jump_is_accepted(cluster, ahead_ms=0)
     await assert_wall_clock(cluster, ahead_ms=0)
 
 
