@@ -13,6 +13,7 @@ from bench.harness.load import Operation
 
 CHAIN_STEPS = 3
 CHAINS = 64
+_AFTER_ERROR_S = 0.01
 
 
 class Driver(ABC):
@@ -24,6 +25,7 @@ class Driver(ABC):
     - `fill`: submit `batch` tasks.
     - `message`: publish one message, fetch one from a subscription, and acknowledge it.
     - `put`, `get`, `txn`: use one key.
+    - `try_put`: like `put`, but a failed write counts as no work instead of ending the job.
     - `lock`: acquire and release one lock without contention.
     - `lease`: grant and revoke one lease on keys.
     - `end_to_end`: hand `batch` tasks to the framework and wait for all results.
@@ -61,6 +63,19 @@ async def in_flight(job: Job, run: Callable[[], Awaitable[object]], tasks: int) 
         return done
 
     return sum(await asyncio.gather(*(caller() for _ in range(CHAINS))))
+
+
+def tolerating(error: type[Exception], operation: Operation) -> Operation:
+    """Return an operation that completes no units if it fails with this error."""
+
+    async def attempt(caller: int) -> int:
+        try:
+            return await operation(caller)
+        except error:
+            await asyncio.sleep(_AFTER_ERROR_S)
+            return 0
+
+    return attempt
 
 
 def payload(job: Job) -> bytes:

@@ -6,7 +6,7 @@ import asyncio
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 
-from bench.drivers.base import CHAIN_STEPS, Driver, in_flight, payload
+from bench.drivers.base import CHAIN_STEPS, Driver, in_flight, payload, tolerating
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.load import Operation
@@ -14,6 +14,7 @@ from coord.client import (
     ClaimedTask,
     Client,
     Compare,
+    CoordError,
     Delivery,
     ItemResult,
     Put,
@@ -163,6 +164,9 @@ class CoordDriver(Driver):
             return 1
 
         return lease
+
+    def op_try_put(self, job: Job) -> Operation:
+        return tolerating(CoordError, self.op_put(job))
 
     def op_steady_put(self, job: Job) -> Operation:
         """Write from a separate client for each caller. Each client finds a new leader by

@@ -17,7 +17,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from bench.drivers.base import Driver, payload
+from bench.drivers.base import Driver, payload, tolerating
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.load import Operation
@@ -94,6 +94,9 @@ class EtcdDriver(Driver):
             return 1
 
         return put
+
+    def op_try_put(self, job: Job) -> Operation:
+        return tolerating(grpc.aio.AioRpcError, self.op_put(job))
 
     def op_steady_put(self, job: Job) -> Operation:
         """Write, and switch to the next endpoint if one does not answer within half a second."""

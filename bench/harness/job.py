@@ -63,6 +63,7 @@ class Outcome:
     longest_gap_ms: float = 0.0  # closed loop: between the ends of two operations
     gaps: Sequence[Sequence[float]] = ()  # gaps of at least `GAP_MS`: (begin in s, length in ms)
     unfinished: int = 0  # open loop: begun in the window, but not ended long after it
+    units_by_second: Sequence[int] = ()  # closed loop
 
     @property
     def per_second(self) -> float:

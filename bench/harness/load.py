@@ -8,6 +8,7 @@ the time in which the system delayed others is included ("coordinated omission")
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -33,7 +34,7 @@ async def closed_loop(
     opens = now() + warmup_s
     closes = opens + duration_s
     latencies: list[float] = []
-    units = 0
+    by_second = [0] * math.ceil(duration_s)
     longest_ms, last_end = 0.0, opens
     gaps: list[tuple[float, float]] = []
 
@@ -46,12 +47,11 @@ async def closed_loop(
         last_end = at
 
     async def caller(number: int) -> None:
-        nonlocal units
         while (start := now()) < closes:
             done = await operation(number)
             end = now()
-            if opens <= end < closes:
-                units += done
+            if 0 <= end - opens < duration_s:
+                by_second[int(end - opens)] += done
                 latencies.append(end - start)
                 succeeded(end)
 
@@ -63,7 +63,15 @@ async def closed_loop(
         at_begin.cancel()
     succeeded(closes)
     figures = latency_figures(latencies)
-    return Outcome(units, duration_s, len(latencies), figures, longest_ms, gaps)
+    return Outcome(
+        sum(by_second),
+        duration_s,
+        len(latencies),
+        figures,
+        longest_ms,
+        gaps,
+        units_by_second=by_second,
+    )
 
 
 async def counted(operation: Operation, callers: int, operations: int, begun: Begun) -> Outcome:

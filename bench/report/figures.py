@@ -56,6 +56,7 @@ class Figures:
 
     def __init__(self, results: Results, scenarios: Sequence[Scenario]) -> None:
         self._rows = {scenario.name: rows for scenario, rows in results.all_rows(scenarios)}
+        self._samples = [one for one in results.samples if one.system == REFERENCE]
 
     def rows(self, scenario: str, system: str = REFERENCE) -> list[Row]:
         return [row for row in self._rows.get(scenario, []) if row.system == system]
@@ -67,6 +68,11 @@ class Figures:
             if row.label == label:
                 return row.medians.get(figure)
         return None
+
+    def highest(self, scenario: str, figure: str) -> float | None:
+        """Return this store's highest value in any row and round, which a median could hide."""
+        found = (one.metrics for one in self._samples if one.scenario == scenario)
+        return max((metrics[figure] for metrics in found if figure in metrics), default=None)
 
     def errors(self, scenario: str) -> list[str]:
         """Return the errors of this store's failed measurements."""

@@ -51,6 +51,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.concurrency import active_agents, deploy_check, steady, waiting_runs
+from bench.scenarios.degraded import slow_leader
 from bench.scenarios.files import workspace
 from bench.scenarios.fleet import spread
 from bench.scenarios.frameworks import langgraph, one_file, typescript
@@ -279,6 +280,16 @@ def _agent_load(text: str, label: str, figure: str, bound: float, unit: str) -> 
     return dataclasses.replace(claim, broken=lambda figures: figures.errors(agent_storage.LOAD))
 
 
+def _never(text: str, scenario: str, figure: str) -> Claim:
+    """Return the claim that a count is 0 in every trial."""
+    return Claim(
+        *(0, text, 0, ""),
+        measured=lambda figures: figures.highest(scenario, figure),
+        at_most=True,
+        broken=lambda figures: figures.errors(scenario),
+    )
+
+
 FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6),
     floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9),
@@ -292,6 +303,7 @@ CLAIMS: tuple[Claim, ...] = (
     *[_ratio(0, _steady_delay(agents, "p99"), "restate", 1) for agents in MODERATE_AGENTS],
     _value(0, "Steady state: bytes written per byte of outcome", WRITTEN, 4, ""),
     _value(0, "Steady state: change of memory in the last five minutes", MEMORY_SPREAD, 10, "%"),
+    _never("Steady state: leader changes", steady.NAME, "leader_changes"),
     _of_release(STEP_CPU, 0.65),
     _of_release(LEADER_CPU, 0.5),
     _of_release(RESTART, 0.5),
@@ -393,6 +405,19 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Slowest search over 1,000,000 runs, first page", HISTORY_SEARCH, 200, "ms"),
     _failover("median", "gap_p50_ms", 150),
     _failover("worst", "gap_worst_ms", 500),
+    *[
+        _value(
+            0,
+            f"Slow syncs of {delay_ms:,} ms: writes with a slow leader, times a slow follower",
+            (slow_leader.NAME, slow_leader.row(delay_ms), "of_follower"),
+            0.8,
+            "x",
+            at_most=False,
+        )
+        for delay_ms in slow_leader.DELAYS_MS
+    ],
+    _never("Slow syncs: task leases lost", slow_leader.NAME, "lost_leases"),
+    _never("Slow syncs: locks lost", slow_leader.NAME, "lost_locks"),
     _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),
     Claim(0, "Elections during a rejoin, 1,000,000 tasks", 0, "", _rejoin_elections, at_most=True),
     _value(0, "Share of a tenant, off its weight", FAIR, 2, "%"),

@@ -36,6 +36,7 @@ from bench.scenarios import (
 )
 from bench.scenarios.base import Scenario
 from bench.scenarios.concurrency import active_agents, deploy_check, starved, steady, waiting_runs
+from bench.scenarios.degraded import slow_leader
 from bench.scenarios.files import workspace
 from bench.scenarios.fleet import spread, workers
 from bench.scenarios.frameworks import langgraph, one_file, typescript
@@ -67,6 +68,7 @@ SCENARIOS: dict[str, Scenario] = {
         depth.SCENARIO,
         memory.SCENARIO,
         *availability.SCENARIOS,
+        slow_leader.SCENARIO,
         lost_worker.SCENARIO,
         deploy_check.SCENARIO,
         *workers.SCENARIOS,
@@ -96,6 +98,6 @@ SCENARIOS: dict[str, Scenario] = {
     )
 }
 # Scenarios that run only if they are named, because they take many minutes or hours.
-LONG = (steady.NAME, steady.SHORT, starved.NAME)
+LONG = (steady.NAME, steady.SHORT, starved.NAME, slow_leader.NAME)
 # Short scenarios that a change is most likely to break.
 QUICK = ("floor", "cycle", "batch", "commit", "unary", "lock")

@@ -116,6 +116,11 @@ class CoordSystem(System):
         leader = self._leader()
         return self.cluster.pids[leader]
 
+    def term(self) -> int:
+        """Return the highest term, once there is a leader."""
+        self._leader()
+        return max(one.term for one in self.cluster.status())
+
     def kill_leader(self, frozen_s: float = 0) -> str:
         """Kill the leader with SIGKILL, after stopping it for `frozen_s`. Return its node id."""
         leader = self._leader()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import xml.etree.ElementTree as ET
@@ -14,8 +15,12 @@ import psutil
 import pytest
 
 from bench.counts.measure import WORKS, counted
+from bench.harness.bench import Bench, Timing
 from bench.report.results import Results, Sample
 from bench.scenarios import SCENARIOS
+from bench.scenarios.degraded import holder
+from bench.systems.coord import CoordSystem
+from coord.client.sync import Client
 from coord.replication.election import ElectionTimes
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -114,6 +119,30 @@ def test_failover_saturation_and_rejoin_are_measured(tmp_path: Path) -> None:
     assert saturation["pause_ms"] < ElectionTimes().min_s * 1_000 / 2
     sent, loaded = found["rejoin"]
     assert min(sent["seconds"], loaded["seconds"]) > 0
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
+@pytest.mark.timeout(240)
+def test_a_slow_leader_is_measured(tmp_path: Path) -> None:
+    point = SCENARIOS["slow-leader"].points[1]
+    leader, follower = point.measure(Bench(tmp_path, Timing()), CoordSystem()).values()
+    assert leader["of_follower"] == leader["per_second"] / follower["per_second"]
+    assert min(leader["handover_s"], leader["elections"]) > 0
+    assert (leader["lost_leases"], leader["lost_locks"]) == (0, 0)
+
+
+@pytest.mark.slow
+def test_the_holder_notices_a_lost_lease_and_a_lost_lock(tmp_path: Path) -> None:
+    with Bench(tmp_path, Timing()).fresh(CoordSystem(1)) as system:
+        endpoints = system.connect()["endpoints"]
+        with holder.holding(endpoints) as lost:
+            pass
+        assert lost == {"lost_leases": 0, "lost_locks": 0}
+        with holder.holding(endpoints) as lost, Client(endpoints, use_session=False) as operator:
+            (session,) = operator.sessions.list()
+            operator.sessions.close(session.session_id)
+        assert lost == {"lost_leases": 1, "lost_locks": 1}
 
 
 @pytest.mark.long
@@ -250,6 +279,7 @@ def test_the_steady_state_and_many_workers_are_measured(tmp_path: Path) -> None:
     assert len(windows) == 20
     for one in (trial, found["steady-short"][0]):
         assert one["unfinished"] == 0
+        assert one["leader_changes"] >= 0
         assert one["total_us"] > one["leader_us"] > 0
         assert one["memory_mb"] > 0
     assert trial["commit_delay_ms"] > 0

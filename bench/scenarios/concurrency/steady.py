@@ -4,7 +4,8 @@ as it receives. The short form starts with a full store."""
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from statistics import mean, median
 
 from bench.harness.bench import Bench, Metrics
@@ -13,6 +14,7 @@ from bench.scenarios.base import Measure, Point, Scenario
 from bench.scenarios.concurrency.active_agents import LIMIT_MS, keeps_up, row, search
 from bench.scenarios.concurrency.lasting_load import deployed
 from bench.systems.base import System
+from bench.systems.coord import CoordSystem
 
 NAME, SHORT = "steady", "steady-short"
 MOST = "most with every p99 under 1 s"
@@ -67,6 +69,20 @@ def window_rows(windows: Sequence[Metrics]) -> dict[str, Metrics]:
     return {f"{one['agents']:,.0f} in minute {one['minute']:.3g}": one for one in windows}
 
 
+@contextmanager
+def _leader_changes(system: System) -> Iterator[Metrics]:
+    """Yield figures that afterwards have the number of leader changes, for coord.
+
+    This counts Raft terms, so it cannot miss leadership that moves away and back."""
+    found: Metrics = {}
+    if not isinstance(system, CoordSystem):
+        yield found
+        return
+    first_term = system.term()
+    yield found
+    found["leader_changes"] = system.term() - first_term
+
+
 def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
     timing = bench.timing
     series: dict[float, list[Metrics]] = {}
@@ -74,10 +90,11 @@ def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
     def trial(agents: int, limit_ms: float = LIMIT_MS) -> Metrics:
         with (
             deployed(bench, system, agents) as deployment,
+            _leader_changes(deployment.system) as changes,
             deployment.windows(WINDOWS, 2 * timing.retention_s / WINDOWS) as windows,
         ):
             series[agents] = until_behind(windows, limit_ms)
-        return summary(series[agents], WINDOWS)
+        return summary(series[agents], WINDOWS) | changes
 
     trials = [trial(agents, _HOPELESS_MS) for agents in timing.active_agents] or search(trial)
     trials.sort(key=lambda found: found["agents"])
@@ -91,11 +108,14 @@ def _measure(bench: Bench, system: System) -> Mapping[str, Metrics]:
 def _measure_short(bench: Bench, system: System) -> Mapping[str, Metrics]:
     rows: dict[str, Metrics] = {}
     for agents in bench.timing.active_agents or (_SHORT_AGENTS,):
-        with deployed(bench, system, agents) as deployment:
+        with (
+            deployed(bench, system, agents) as deployment,
+            _leader_changes(deployment.system) as changes,
+        ):
             deployment.prefill()
             with deployment.windows(_SHORT_WINDOWS, bench.timing.retention_s / WINDOWS) as windows:
                 seen = until_behind(windows, _HOPELESS_MS)
-        rows |= {row(agents): summary(seen, _SHORT_WINDOWS)} | window_rows(seen)
+        rows |= {row(agents): summary(seen, _SHORT_WINDOWS) | changes} | window_rows(seen)
     return rows
 
 
@@ -103,6 +123,7 @@ def _scenario(name: str, title: str, measure: Measure, *systems: str) -> Scenari
     columns = (
         *("added_p50_ms", "added_p99_ms", "unfinished", "commit_delay_ms", "total_us"),
         *("written_per_byte", "memory_mb", "memory_spread_percent", "steal_percent"),
+        "leader_changes",
     )
     needs = frozenset({"agent_run"})
     point = Point(name, measure, needs, own=True, only=frozenset(systems))

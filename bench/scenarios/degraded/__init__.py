@@ -1,0 +1,1 @@
+"""Scenarios with a node that keeps running, but badly."""
