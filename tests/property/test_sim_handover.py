@@ -50,7 +50,7 @@ def test_a_leader_hands_over_unless_its_store_is_not_watched(
 @pytest.mark.parametrize(
     ("kind", "bug", "caught"),
     [
-        ("log_slow", (SyncTimes, "observe", lambda *_: None), "still leads"),
+        ("log_slow", (SyncTimes, "observe", lambda *_, **__: None), "still leads"),
         ("port_blocked", (Vitals, "blocked_peers", lambda _: []), "still leads"),
         ("clock_wrong", (MajorityClock, "correct", lambda _, own_ms: own_ms), "a wrong clock"),
     ],

@@ -52,8 +52,8 @@ async def doctor(
         bool,
         typer.Option(
             "--strict",
-            help="Also exit with 1 on warnings and skipped checks, except a check of tokens that "
-            "you may not list.",
+            help="Also exit with 1 on warnings and skipped checks. The token check is exempt if "
+            "you lack permission to list tokens.",
         ),
     ] = False,
 ) -> None:

@@ -45,6 +45,9 @@ _MAX_SHOWN: Final = 10
 _BACKUP_LEVEL: Final = 8
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
 _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
+_UNREACHABLE_ADVICE: Final = (
+    "Start the node or check its network. If it is gone, run `coord member replace`."
+)
 
 _ALARM_ADVICE: Final = {
     "DISK_FULL": "Free disk space. The node resumes automatically.",
@@ -199,8 +202,7 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
             yield Result(
                 Status.PROBLEM,
                 one.note or f"no response at {one.address}",
-                ("See the node's log." if one.note else "Start the node or check its network.")
-                + " If it is gone, run `coord member replace`.",
+                "See the node's log." if one.note else _UNREACHABLE_ADVICE,
                 one.id,
             )
         elif one.role == "learner":

@@ -68,6 +68,11 @@ class Health:
         self.faults: dict[str, DiskFault] = {}
         self.condition = self.reported = self._without_faults()
 
+    @property
+    def is_slow(self) -> bool:
+        """True if a peer's disk is clearly faster."""
+        return DiskFault.SLOW in self.faults.values()
+
     def watch(self, name: str, report: Callable[[], StoreState], *, vital: bool = False) -> None:
         """Call `report` at every tick. A leader cannot serve without a `vital` store."""
         self._watches.append(_Watch(name, report, vital))

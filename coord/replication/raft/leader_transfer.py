@@ -104,11 +104,12 @@ class LeadershipTransfer:
 
     def _is_settled(self, last_index: int) -> bool:
         """Return whether all callers have their outcomes: a leader that follows cannot tell them.
-        One that is unable to write, or not serving, would wait in vain. So would one whose last
-        two syncs would use up much of the transfer's time."""
+        One that is unable to write, or not serving, would wait in vain. So would one whose
+        remaining syncs would use up half of the transfer's time."""
         blocked = self._context.write_block_reason is not None
         delayed = self._context.health.condition >= Condition.NOT_SERVING
-        is_slow = 2 * self._context.vitals.syncs.at_least_s > self._bound_s / 2
+        remaining_s = 2 * self._context.vitals.syncs.at_least_s  # the running sync and the next
+        is_slow = remaining_s > self._bound_s / 2
         return blocked or delayed or is_slow or self._engine.applied_index == last_index
 
     def leader_is(self, leader_id: str | None) -> None:

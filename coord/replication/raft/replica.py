@@ -268,12 +268,12 @@ class Replica:
         self.settle()
 
     def sync_took(self, took_s: float, lag_s: float) -> None:
-        """See `SyncTimes.observe`. A sync does not count while this node copies its state: that
-        would slow down any other leader too, which would have to begin the copy again."""
+        """See `SyncTimes.observe`. A copy of the state would slow down any other leader too, but
+        it does not excuse a disk that was slow before."""
         leading = self.account.while_leading()
-        sends_snapshot = leading is not None and leading.snapshots
-        if not (self.snapshots.is_taking or sends_snapshot or self.vitals.is_backing_up()):
-            self.vitals.syncs.observe(took_s, lag_s)
+        sends_snapshot = leading is not None and bool(leading.snapshots)
+        copies = self.snapshots.is_taking or sends_snapshot or self.vitals.is_backing_up()
+        self.vitals.syncs.observe(took_s, lag_s, is_copying=copies and not self.health.is_slow)
 
     def vote_stored(self, sequence: int) -> None:
         """Note that the vote written as `sequence` is durable. It may overtake writes that wait for

@@ -9,7 +9,6 @@ import math
 from collections.abc import Collection
 from typing import Final
 
-from coord.replication.port import DiskFault
 from coord.replication.raft.health import RECOVERED_S, Condition
 from coord.replication.raft.replica_context import ReplicaContext
 
@@ -68,7 +67,8 @@ class Succession:
         failed: list[str] = []
         if limit is Condition.IMPAIRED:  # this node still serves, and each attempt pauses writes
             failed = [peer for peer, at in self._tried_at.items() if now < at + PATIENCE_S]
-            if self._has_relapsed() and now < self._unfit_since + PATIENCE_S:
+            wait_s = RECOVERED_S if self._health.is_slow else PATIENCE_S  # load can slow any disk
+            if self._has_relapsed() and now < self._unfit_since + wait_s:
                 limit = Condition.RECOVERED
         progress, since = context.account.current(), now - context.settings.election.max_s
         writers = {
@@ -83,15 +83,15 @@ class Succession:
         writes_too = "log" not in faults and context.write_block_reason is None
         if len(writers) + writes_too < context.electorate.quorum:
             return {}
-        suitable = self._without_own_problem(set(writers)).difference(failed)
+        suitable = self._measured_better(set(writers)).difference(failed)
         return {peer: its for peer, its in writers.items() if its < limit and peer in suitable}
 
-    def _without_own_problem(self, peers: set[str]) -> set[str]:
+    def _measured_better(self, peers: set[str]) -> set[str]:
         """Return the peers that are known to do better. A good condition is not enough: a peer may
         be only slightly faster, or run a release that does not measure itself."""
         vitals, health = self._context.vitals, self._health
         if vitals.is_unreachable:
             return peers & vitals.reachable_peers()
-        if health.reported is Condition.IMPAIRED and DiskFault.SLOW in health.faults.values():
+        if health.reported is Condition.IMPAIRED and health.is_slow:
             return peers & vitals.faster_peers()
         return peers

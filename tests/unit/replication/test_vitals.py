@@ -119,6 +119,28 @@ def test_syncs_that_the_leaders_own_work_delays_cause_no_handover(cause):
         cluster["n1"].vitals.is_backing_up = lambda: True
     cluster.sync_ms["n1"] = 200
     assert (cluster.run(8), cluster.alarms()) == (["n1"], {})
+    cluster.sync_ms["n1"] = 1500  # more than that work can explain
+    assert cluster.run(8) == ["n1", "n2"]
+
+
+def test_a_followers_snapshot_does_not_hide_its_slow_disk():
+    cluster = Cluster()
+    cluster.sync_ms["n2"] = 400
+    cluster.run(5)
+    for name in "n2", "n3":
+        cluster[name].snapshots.take()
+    assert (cluster.run(5), cluster.alarms()) == (["n1"], {"n2": ("DISK_SLOW",)})
+    cluster.sync_ms = dict.fromkeys(cluster.nodes, 400)
+    assert (cluster.run(8), cluster.alarms()) == (["n1"], {})
+
+
+@pytest.mark.slow
+def test_slowness_that_follows_the_leader_does_not_make_leadership_circle():
+    cluster = Cluster()
+    for _ in range(90):
+        cluster.sync_ms = dict.fromkeys(cluster.nodes, 2) | {cluster.leaders[-1]: 100}
+        cluster.run(1)
+    assert cluster.leaders == ["n1", "n2", "n3", "n1"], "each node hands over once"
 
 
 @pytest.mark.parametrize(("old", "leaders"), [(["n2"], ["n1", "n3"]), (["n2", "n3"], ["n1"])])

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import datetime as dt
 import threading
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 import structlog
+from cryptography import x509
 
 from coord.node import security as node_security
 from coord.node.runtime.cluster_clock import ClusterClock
@@ -118,23 +120,26 @@ async def test_a_node_without_the_key_of_the_authority_renews_without_blocking(
     assert threading.main_thread() not in readers
 
 
-async def test_a_renewed_certificate_is_dated_by_the_majority(tmp_path, certificates, monkeypatch):
+async def test_certificates_follow_the_time_of_the_majority(tmp_path, certificates, monkeypatch):
+    """By this machine's clock a renewal is due, and the peers report only after two checks."""
     monkeypatch.setattr(node_security, "LOOK_AGAIN_S", 0.01)
-    folder = certificates.write(tmp_path, "n1", days=30)
+    folder, day_ms, checks = certificates.write(tmp_path, "n1", days=30), 86_400_000, []
     (folder / "ca.key").touch(0o600)
     (folder / "ca.key").write_bytes(certificates.authority.key_pem)
-    clock, asked, ahead = ClusterClock(), [], dt.timedelta(days=25)
+    clock = ClusterClock(wall_ns=lambda: time.time_ns() + 25 * day_ms * 10**6)
+    clock.peers = Mock(
+        correct=lambda own_ms: own_ms - 20 * day_ms * (len(checks) > 2),
+        is_checked=lambda own_ms: checks.append(own_ms) or len(checks) > 2,
+    )
     security = NodeSecurity(
         folder, CLUSTER, "n1", clients_need_certificates=False, log=Mock(), clock=clock
     )
-    clock.peers = Mock(
-        correct=lambda own_ms: own_ms + (len(asked) > 2) * ahead.days * 86_400_000,
-        is_checked=lambda own_ms: asked.append(own_ms) or len(asked) > 2,
-    )
-    before = security.certificates.files
+    before = (folder / "node.crt").read_bytes()
     watching = asyncio.create_task(security.watch())
-    try:
-        await eventually(lambda: security.certificates.files is not before)
-    finally:
-        watching.cancel()
-    assert (security.certificates.files.begins_at - before.begins_at).days == ahead.days
+    await eventually(lambda: len(checks) > 3)
+    watching.cancel()
+    assert (folder / "node.crt").read_bytes() == before
+    own = x509.load_pem_x509_certificate(before)
+    issued = security.authority.issue("n2", own.public_key(), ()).certificate
+    begins = x509.load_pem_x509_certificate(issued).not_valid_before_utc
+    assert (begins - own.not_valid_before_utc).days == 5
