@@ -33,6 +33,11 @@ class Outbox:
         """True if messages wait until the log is durable."""
         return bool(self._held)
 
+    @property
+    def holds_votes(self) -> bool:
+        """True if a vote, or a request for one, waits until the vote is durable."""
+        return bool(self._held_votes)
+
     def make(self, kind: str, **fields: Any) -> Message:
         """Return a new message of the present term."""
         return {"type": kind, "term": self._log.getCurrentTerm(), **fields}

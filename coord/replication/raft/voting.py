@@ -57,7 +57,12 @@ class Voting:
 
     def _may_ask(self) -> bool:
         leads = self._engine.role is Role.LEADER
-        return self._electorate.votes and not leads and not self._waits and self._log.vote_is_stored
+        return (
+            self._electorate.votes
+            and not leads
+            and not self._waits
+            and not self._outbox.holds_votes
+        )
 
     def _handicap(self, now: float) -> int:
         """Return the condition for which this node yields to fitter ones, or 0. It expires, because
@@ -117,7 +122,7 @@ class Voting:
         granted = (
             self._engine.role is not Role.LEADER
             and not self._election.leader_is_fresh(now)
-            and self._log.vote_is_stored
+            and not self._outbox.holds_votes
             and wanted > self._engine.term
             and log_is_current(candidate, own)
         )
