@@ -321,7 +321,9 @@ def _clocks(evidence: Evidence) -> Iterator[Result]:
     nodes = evidence.measured
     if nodes:
         # Comparing with the median blames the odd clock, even if that node took the measurements.
-        median = statistics.median_low(one.clock_offset_ms for one in nodes)
+        overruled = {one.id for one in evidence.reachable if "CLOCK_WRONG" in one.alarms}
+        trusted = [one for one in nodes if one.id not in overruled] or nodes
+        median = statistics.median_low(one.clock_offset_ms for one in trusted)
         reference = next(one for one in nodes if one.clock_offset_ms == median)
         for one in nodes:
             skew = one.clock_offset_ms - median
@@ -332,7 +334,7 @@ def _clocks(evidence: Evidence) -> Iterator[Result]:
                     f"its clock is {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'} "
                     f"{reference.id}'s",
                     "Synchronize the clocks with NTP. Leases are unaffected, but certificates, "
-                    "JWTs, timestamps and restores depend on the time of day.",
+                    "tokens, schedules, timestamps and restores depend on the time of day.",
                     one.id,
                 )
         offsets = [one.clock_offset_ms for one in nodes]

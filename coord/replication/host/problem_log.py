@@ -65,7 +65,7 @@ class ProblemLog:
             )
             self._limiter.log(self._log.warning, "clock_wrong", why=why)
         else:
-            self._limiter.log(self._log.info, "clock_in_use_again")
+            self._limiter.log(self._log.info, "clock_no_longer_overruled")
 
     def _report_stores(self, faults: Mapping[str, str]) -> None:
         """Report each change in the faults of the node's stores."""
