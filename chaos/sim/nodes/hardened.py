@@ -128,10 +128,12 @@ class HardenedNode(SimNode):
         if storage.boot.snapshot is not None:
             restore(host, storage.snapshots, storage.boot.snapshot)
             self.watcher.node_restored(self, storage.boot.snapshot.index)
+        # Just after a snapshot, the log has too few entries to count as a long replay by itself.
+        replays = self._sim_clock.now < self.store_faults.until.get("long_replay", 0.0)
         self.replica = _Replica(
             self.node_id,
             tuple(map(member_of, self.seeds)),
-            self.settings,
+            replace(self.settings, replay_entries=0) if replays else self.settings,
             storage.boot,
             host,
             self,

@@ -235,7 +235,7 @@ def test_a_clock_offset_within_the_measuring_error_is_not_reported() -> None:
 def test_of_two_clocks_the_overruled_one_is_blamed() -> None:
     both = evidence({"alarms": ("CLOCK_WRONG",)}, {"clock_offset_ms": -1_800_000})
     both.nodes = both.measured[1:]
-    assert [one.node for one in examine(both) if one.check == "clocks"] == ["n3"]
+    assert [one.node for one in examine(both) if one.status is PROBLEM] == ["n3"]
 
 
 def test_many_full_queues_are_summarized() -> None:
