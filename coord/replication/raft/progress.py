@@ -10,6 +10,7 @@ from coord.common.records import dataclass
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role
+from coord.replication.raft.health import Condition
 from coord.replication.raft.message_filter import PeerFlow
 from coord.replication.raft.reads.leader_lease import LeaderLease
 from coord.replication.raft.reads.staleness import StalenessRounds
@@ -107,7 +108,8 @@ class LeaderAccount:
         """Choose the thrifty quorum anew, among the reachable voters whose disks have room."""
         full, voters = progress.full, self._electorate.voting_peers
         able = [p for p in voters if p in self._connected and p not in full and self.may_send_to(p)]
-        progress.thrifty.choose(able)
+        unfit = [p for p in able if progress.conditions.get(p, 0) >= Condition.IMPAIRED]
+        progress.thrifty.choose(able, unfit)
 
     def note_run(self, progress: LeaderProgress, peer_id: str, boot_id: int) -> None:
         """Note the run of a peer.

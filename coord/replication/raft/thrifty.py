@@ -71,11 +71,12 @@ class ThriftyReplication:
         """Return whether the latest round of reads was asked for too long ago."""
         return self._asked_at is not None and now - self._asked_at >= self._patience_s
 
-    def choose(self, able: Sequence[str]) -> None:
+    def choose(self, able: Sequence[str], unfit: Collection[str] = ()) -> None:
         """Choose the quorum among the reachable voters: the most reliable ones that make a
-        majority, or all of them if they make none."""
+        majority, or all of them if they make none. `unfit` voters come last: the delayed followers
+        commit in place of a slow one, and that soon counts as the usual duration."""
         chosen: list[str] = []
-        for voter in sorted(able, key=lambda voter: self._faults.get(voter, 0)):
+        for voter in sorted(able, key=lambda voter: (voter in unfit, self._faults.get(voter, 0))):
             if self._delay_s > 0 and self._is_majority(chosen):
                 break
             chosen.append(voter)

@@ -101,6 +101,14 @@ def test_leadership_stays_without_a_clear_difference(times):
         assert (cluster.run(7), cluster.alarms()) == (["n1"], {})
 
 
+@pytest.mark.parametrize(("slow", "fast"), [("n2", "n3"), ("n3", "n2")])
+def test_entries_go_to_the_fast_follower_first(slow, fast):
+    cluster = Cluster()
+    cluster.sync_ms[slow] = 90
+    cluster.run(5)
+    assert cluster["n1"].account.current().thrifty.quorum == {fast}
+
+
 def test_occasional_long_syncs_cause_no_handover():
     cluster = Cluster()
     for sync_ms in [1800, 2] * 3:
