@@ -334,7 +334,7 @@ class Replica:
 
     def _takes(self, kind: str) -> bool:
         """Return whether a node that does not vote yet accepts this message type."""
-        if kind in self._joining.handlers or kind in self.reconfiguration.handlers:
+        if kind in ("vitals", *self._joining.handlers, *self.reconfiguration.handlers):
             return True
         return self.own_join.follows and kind not in self._voting.handlers
 

@@ -256,6 +256,15 @@ def test_without_a_majority_against_it_each_clock_stays_in_use(ahead_ms):
     assert (tuple(map(cluster.error_ms, cluster.nodes)), cluster.alarms()) == (ahead_ms, {})
 
 
+def test_a_new_node_learns_the_time_before_it_has_joined():
+    replica = RaftCluster(["n1", "n2", "n3"], ReplicaSettings()).nodes["n1"].up()
+    stamp = {"type": "vitals", "term": 0, "boot": 1, "number": 1}
+    for peer in "n2", "n3":
+        replica.receive(peer, dict(stamp, wall_ms=NOON_MS, sync_us=0, reached=[], blocked=[]))
+    assert not replica.own_join.follows
+    assert replica.vitals.clock.correct(NOON_MS + DAYS_MS) == NOON_MS
+
+
 def test_a_peer_that_is_down_still_counts():
     cluster = Cluster()
     cluster.kill("n3")
