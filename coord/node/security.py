@@ -17,7 +17,7 @@ from coord.pb.auth_pb2 import JoinResponse
 from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.tls import PeerSecurity
 from coord.security.channels import Pem, Security
-from coord.security.node_certificates import NodeCertificates
+from coord.security.node_certificates import NodeCertificates, utc_now
 from coord.security.node_files import CertificateError, NodeFiles
 from coord.security.signing import IssuedCertificate, NodeAuthority
 
@@ -129,7 +129,7 @@ class NodeSecurity:
             self._log.info("node.certificates_replaced", expires_at=str(self.expires_at))
 
     def _now(self) -> dt.datetime:
-        return dt.datetime.fromtimestamp(self._clock.wall_ms() / 1000, dt.UTC)
+        return utc_now() + dt.timedelta(milliseconds=self._clock.correction_ms())
 
     def _use(self, files: NodeFiles) -> None:
         self._pem = Pem(files.roots, files.certificate, files.key)

@@ -72,6 +72,11 @@ class ClusterClock:
         """Return the Unix time that this machine's clock shows, right or wrong."""
         return self._wall_ns() // 1_000_000
 
+    def correction_ms(self) -> int:
+        """Return what must be added to this machine's time to get `wall_ms`."""
+        own_ms = self.machine_ms()
+        return 0 if self.peers is None else self.peers.correct(own_ms) - own_ms
+
     def is_checked(self) -> bool:
         """Return False while a node that has just started waits for the time of its peers."""
         return self.peers is None or self.peers.is_checked(self.machine_ms())

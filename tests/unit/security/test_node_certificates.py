@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import datetime as dt
 import threading
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest.mock import Mock
@@ -126,7 +125,8 @@ async def test_certificates_follow_the_time_of_the_majority(tmp_path, certificat
     folder, day_ms, checks = certificates.write(tmp_path, "n1", days=30), 86_400_000, []
     (folder / "ca.key").touch(0o600)
     (folder / "ca.key").write_bytes(certificates.authority.key_pem)
-    clock = ClusterClock(wall_ns=lambda: time.time_ns() + 25 * day_ms * 10**6)
+    clock, ahead = ClusterClock(), dt.timedelta(days=25)
+    monkeypatch.setattr(node_security, "utc_now", lambda: dt.datetime.now(dt.UTC) + ahead)
     clock.peers = Mock(
         correct=lambda own_ms: own_ms - 20 * day_ms * (len(checks) > 2),
         is_checked=lambda own_ms: checks.append(own_ms) or len(checks) > 2,
