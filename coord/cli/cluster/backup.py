@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
+from coord.cli.cluster.restore import node_in, report_restore, warn_about_owner
 from coord.cli.exits import require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
@@ -213,16 +213,7 @@ def restore(
                 "authentic"
             )
     info = restore_file(file, key_in(key_file), target)
-    manifest = info.manifest
-    members = [member.node_id for member in settings.cluster_members()]
-    if out.is_json:
-        own = {"node_id": target.node_id, "data_dir": str(target.data_dir), "members": members}
-        out.json({**own, **restored_facts(manifest), "missing_values": info.missing_values})
-    else:
-        for line in restored_lines(manifest, target.data_dir):
-            out.line(line)
-        if others := [one for one in members if one != target.node_id]:
-            out.line(f"Next, restore the same file on {', '.join(others)}, and start all members.")
+    report_restore(out, info, settings)
     warn_about_owner(target.data_dir)
     warn_if_incomplete(info)
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import note, utc_time
+from coord.cli.output import Output, note, utc_time
 
 if TYPE_CHECKING:  # imported on use, because they slow down every other command
     from coord.node.config import ServerConfig
     from coord.node.recovery.seed import Target
-    from coord.storage.backup.manifest import Manifest
+    from coord.storage.backup.manifest import BackupInfo, Manifest
 
 _CLOCK_SKEW_MS: Final = 60_000
 
@@ -91,3 +91,25 @@ def restored_lines(manifest: Manifest, where: object) -> list[str]:
             "cannot run the restored cluster."
         )
     return lines + warnings_for(manifest.state_unix_ms)
+
+
+def report_restore(out: Output, info: BackupInfo, settings: ServerConfig) -> None:
+    """Print the result of restoring one node, and what its new cluster needs in order to form."""
+    manifest, members = info.manifest, settings.cluster_members()
+    if out.is_json:
+        own = {
+            "node_id": settings.node_id,
+            "data_dir": str(settings.data_dir),
+            "members": [one.node_id for one in members],
+        }
+        out.json({**own, **restored_facts(manifest), "missing_values": info.missing_values})
+    else:
+        for line in restored_lines(manifest, settings.data_dir):
+            out.line(line)
+        if others := [one.node_id for one in members if one.node_id != settings.node_id]:
+            out.line(f"Next, restore the same file on {', '.join(others)}, and start all members.")
+            listed = ", ".join(f"{one.node_id} at {one.peer_address}" for one in members)
+            out.line(
+                f"The cluster forms only when all of these are up: {listed}. If a host was "
+                "replaced, first correct `members` in every node's configuration."
+            )
