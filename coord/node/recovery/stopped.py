@@ -12,13 +12,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from coord.core.base.table import SnapshotFormatError
+from coord.core.batch import Applied
 from coord.core.machine import Machine
 from coord.node.codec.envelope import to_batch
-from coord.node.codec.errors import CodecError
+from coord.node.codec.errors import CodecError, UnknownCommandError
 from coord.node.codec.snapshot import decode_snapshot
 from coord.node.history.capture import Capture
 from coord.node.history.values import HeldValues
 from coord.node.recovery.errors import RecoveryError
+from coord.node.runtime.failed_entry import RUNBOOK, describe_failed_entry
 from coord.node.runtime.gc import building
 from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
@@ -48,7 +50,8 @@ class StoppedNode:
     `machine` has applied the log up to `index`, an entry of `term`. Its `state.wall_ms` is the Unix
     time of the last write that this node received. `voters` are the voting members at that point,
     or () if the directory does not record them. `was_voting` is False for a node that was still
-    copying the state from the others. `logged_runs` has the runs recorded since the snapshot."""
+    copying the state from the others. `logged_runs` has the runs recorded since the snapshot.
+    `dropped_entries` counts the log entries after `index`, which `before_index` left out."""
 
     path: Path
     cluster_id: str
@@ -58,14 +61,16 @@ class StoppedNode:
     term: int
     voters: tuple[str, ...]
     was_voting: bool
+    dropped_entries: int
     logged_runs: Capture = field(repr=False)
     _store: NodeStore = field(repr=False)
     _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
 
     @property
     def is_complete(self) -> bool:
-        """True if the state certainly has every acknowledged write: this was the only voter."""
-        return self.voters == (self.node_id,)
+        """True if the state certainly has every acknowledged write: this was the only voter, and no
+        entry was dropped. The directory does not show whether a dropped entry was acknowledged."""
+        return self.voters == (self.node_id,) and not self.dropped_entries
 
     def read_values(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the stored form of each value, or None for one that is missing or damaged."""
@@ -78,16 +83,17 @@ class StoppedNode:
 
 
 @contextlib.contextmanager
-def open_stopped(path: Path | str) -> Iterator[StoppedNode]:
+def open_stopped(path: Path | str, before_index: int | None = None) -> Iterator[StoppedNode]:
     """Load the state of a stopped node. The node cannot start until the block ends.
 
+    With `before_index`, that log entry and all later ones are left out. The log may end earlier.
     Blocks for as long as the node would take to start. Raises RecoveryError."""
     fs = ReadOnlyFileSystem()
     with _explained(path):
         directory = DataDirectory.inspect(str(path), fs)
     with contextlib.closing(directory):
         with _explained(path), building():
-            node = _load(directory, fs)
+            node = _load(directory, fs, before_index)
         try:
             yield node
         finally:
@@ -108,7 +114,9 @@ def _explained(path: Path | str) -> Iterator[None]:
         raise RecoveryError(f"the state in {path} cannot be loaded: {error}") from error
 
 
-def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
+def _load(
+    directory: DataDirectory, fs: ReadOnlyFileSystem, before_index: int | None
+) -> StoppedNode:
     vote = VoteFile(fs, directory.vote_path, must_exist=True).load() or Vote(0)
     stopped_at = CleanStop(fs, directory.clean_stop_path).read()
     wal = recover(fs, directory.wal_directory, stopped_at)
@@ -125,17 +133,20 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
             f"{directory.path} has no state: its node never received any; use another node's data "
             "directory, or a backup"
         )
+    kept = log.entries
+    if before_index is not None:
+        _check_cut(directory.path, before_index, meta)
+        kept = [entry for entry in kept if entry[1] < before_index]
+        later = [entry for entry in later if entry[1] < before_index]
     machine = Machine.from_rows(decode_snapshot(store.read_chunks(meta))) if meta else Machine()
     values: dict[bytes, bytes] = {}
     runs = Capture(Machine().state, HeldValues(Values()))
     runs.skip_to(machine.state)
-    for command, _, _ in later:
+    for command, index, _ in later:
         if command.startswith(REGULAR):
-            applied = machine.apply(to_batch(command[1:]))
+            applied = _apply(machine, runs, index, command[1:])
             values.update((ref.key, stored) for ref, stored in applied.values)
-            runs.entry_applied(applied.events)
-            runs.queued_bytes = 0  # the log's size is the bound here
-    _, index, term = log.entries[-1]
+    _, index, term = kept[-1]
     return StoppedNode(
         Path(directory.path),
         directory.identity.cluster_id,
@@ -145,10 +156,41 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
         term,
         _voters(vote, meta, later),
         was_voting=vote.join_state.standing is Standing.VOTES,
+        dropped_entries=len(log.entries) - len(kept),
         logged_runs=runs,
         _store=NodeStore(fs, directory, read_only=True),
         _logged_values=values,
     )
+
+
+def _check_cut(path: str, before_index: int, snapshot: SnapshotMeta | None) -> None:
+    if snapshot is not None and before_index <= snapshot.index:
+        raise RecoveryError(
+            f"entry {before_index} cannot be dropped, because the snapshot in {path} includes all "
+            f"entries up to {snapshot.index}; check --before-index, or use another node's data "
+            "directory or a backup"
+        )
+    if before_index <= 1:
+        raise RecoveryError(
+            f"there is no state before entry {before_index}; pass a higher --before-index"
+        )
+
+
+def _apply(machine: Machine, runs: Capture, index: int, data: bytes) -> Applied:
+    try:
+        applied = machine.apply(to_batch(data))
+        runs.entry_applied(applied.events)
+    except (UnknownCommandError, MemoryError):  # no reason to drop the entry
+        raise
+    except Exception as error:
+        failed = describe_failed_entry(index, data, error)
+        raise RecoveryError(
+            f"{failed.summary}. If other nodes still serve, rebuild this one. Otherwise use a "
+            f"version of coord without this bug, or pass --before-index {index} to drop this "
+            f"entry and all later ones. Read {RUNBOOK} first.\n{failed.frames}"
+        ) from None
+    runs.queued_bytes = 0  # the log's size is the bound here
+    return applied
 
 
 def _voters(vote: Vote, snapshot: SnapshotMeta | None, later: list[Entry]) -> tuple[str, ...]:
