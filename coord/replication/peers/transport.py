@@ -283,7 +283,9 @@ class PeerTransport:
         loop = asyncio.get_running_loop()
         limits = self._limits
         delay_ms = limits.backoff_min_ms
-        while True:
+        # A callback below may remove the peer, which cancels this very task. If the backoff expires
+        # at the same moment, asyncio reports only the timeout, so cancellation is not enough.
+        while self._peers.get(peer.peer_id) is peer:
             peer.redial.clear()
             started = loop.time()
             try:
