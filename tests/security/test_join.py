@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.client import Client
+from coord.client import Client, FailedPreconditionError
 from coord.node import security
 from coord.node.join import JoinError
 from coord.security.tokens import TokenKind, new_token, token_in
@@ -110,9 +110,15 @@ async def test_what_is_no_join_token_is_not_sent(place: FoundedCluster) -> None:
 
 
 async def test_a_leader_without_the_key_of_the_authority_says_so(place: FoundedCluster) -> None:
+    token = await place.token()
     (place.files.certificates_of("n1") / "ca.key").unlink()
     with pytest.raises(JoinError, match="coord init --add"):
-        await place.join(await place.token())
+        await place.join(token)
+    async with Client(credentials=place.files.credentials) as client:
+        with pytest.raises(FailedPreconditionError, match="coord init --add"):
+            await client.auth.create_join_token("n3")
+        await client.auth.create_token()
+        assert "n3" not in [one.node_id for one in await client.auth.list_tokens()]
 
 
 async def test_where_clients_need_certificates_a_token_is_not_enough(tmp_path: Path) -> None:

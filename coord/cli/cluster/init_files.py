@@ -132,6 +132,9 @@ def recover_admin_with(config: Path, out: Path) -> None:
     )
     typer.echo("Once it is up, you can act as the administrator with:")
     typer.echo(f"  export COORD_CREDENTIALS={shlex.quote(str(out))}")
+    typer.echo("The lost token stays valid until you revoke it. The new one is listed last:")
+    typer.echo("  coord token list --user admin")
+    typer.echo("  coord token revoke ID")
 
 
 @contextmanager

@@ -61,6 +61,12 @@ def recover_admin(configuration: Path, out: Path) -> None:
 
 
 def _with_certificate(credentials: Credentials, folder: Path, cluster_id: str) -> Credentials:
+    if not (folder / AUTHORITY_KEY_FILE).exists():
+        raise ProvisionError(
+            f"the cluster requires client certificates, but {folder} has no CA key to sign one; "
+            f"copy authority/{AUTHORITY_KEY_FILE} there from the directory of `coord init`, run "
+            "this command again, and delete the copy"
+        )
     authority = Authority.load(credentials.roots, read_pem(folder / AUTHORITY_KEY_FILE))
     signed = authority.issue(Identity(cluster_id, Holder.USER, _ADMIN))
     return replace(credentials, certificate=signed.certificate, key=signed.key)

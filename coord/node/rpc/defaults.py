@@ -5,6 +5,7 @@ call has arrived, and the secret of a token should not travel any further."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
@@ -84,7 +85,10 @@ async def _fill_term(backend: Backend, kind: Any, call: Call, serve: Handler) ->
 async def _draw_token(backend: Backend, kind: Any, call: Call, serve: Handler) -> bytes:
     """Draw the secret of a token whose request has no hash of one, and add it to the response."""
     request = _parsed(kind, call)
-    if request.secret_hash or getattr(request, "node_id", "") or getattr(request, "login", False):
+    if getattr(request, "node_id", ""):
+        await _require_signer(backend)
+        return await serve(call)
+    if request.secret_hash or getattr(request, "login", False):
         return await serve(call)
     fingerprint = next((one for one, _ in fingerprints_in(backend.roots())), "")
     token = new_token(TokenKind.ACCESS, fingerprint)
@@ -97,6 +101,14 @@ async def _draw_token(backend: Backend, kind: Any, call: Call, serve: Handler) -
     finally:  # the dispatcher may try another leader, and this secret is then lost
         request.secret_hash = b""
         call.rewrite(request)
+
+
+async def _require_signer(backend: Backend) -> None:
+    """Refuse a join token on a leader that could not issue the new node's certificate."""
+    if backend.authority is None or not backend.leadership.is_leader:
+        return
+    if not await asyncio.to_thread(backend.authority.can_sign):
+        raise errors.no_authority(backend.node_id)
 
 
 def _parsed(kind: Any, call: Call) -> Any:

@@ -304,7 +304,8 @@ def no_authority(node_id: str) -> CallError:
         Code.FAILED_PRECONDITION,
         ServiceReason.NO_AUTHORITY,
         f"the leader {node_id} has no matching CA key, so it cannot issue certificates to joining "
-        "nodes: create the new node's files with `coord init --add` (docs/operations/security.md)",
+        "nodes: create the new node's files with `coord init --add` (docs/operations/security.md), "
+        "or run `coord leader transfer` to a node that has the key",
     )
 
 

@@ -12,6 +12,7 @@ from coord.node.provision.layout import ClusterPlan, ProvisionError, nodes_in
 from coord.node.provision.recovery import recover_admin
 from coord.security.credentials import load_credentials
 from coord.security.tokens import token_in
+from tests.support.coord_command import coord_here
 
 NODES = nodes_in("n1=host1,n2=host2")
 
@@ -57,7 +58,7 @@ def test_mistakes_change_nothing(files: ClusterFiles, tmp_path: Path) -> None:
     with pytest.raises(ProvisionError, match="exists; choose another file"):
         recover_admin(path, files.credentials)
     (files.certificates_of("n1") / "ca.key").unlink()
-    with pytest.raises(ProvisionError, match=r"ca\.key cannot be read"):
+    with pytest.raises(ProvisionError, match=r"no CA key.*copy authority/ca\.key"):
         recover_admin(path, tmp_path / "new")
     with pytest.raises(ProvisionError, match="cannot be read"):
         recover_admin(tmp_path / "none.toml", tmp_path / "new")
@@ -66,3 +67,10 @@ def test_mistakes_change_nothing(files: ClusterFiles, tmp_path: Path) -> None:
         recover_admin(tmp_path / "plain.toml", tmp_path / "new")
     assert path.read_bytes() == before
     assert not (tmp_path / "new").exists()
+
+
+def test_the_command_says_to_revoke_the_lost_token(
+    files: ClusterFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    options = ("--config", str(files.configuration_of("n1")), "--out", str(tmp_path / "new"))
+    assert "coord token revoke" in coord_here(capsys, "user", "recover", *options).stdout
