@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import json
 import re
 import textwrap
 from collections.abc import AsyncIterator
@@ -13,18 +14,24 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client
+from coord.core.cluster.state import is_guarded
 from coord.localcluster import LocalCluster
 from coord.localcluster.ports import free_base_port
 from coord.node.backup_schedule import BackupSchedule
-from tests.support.disk_nodes import DiskNodes, files_in
+from coord.node.join import Newcomer, join
+from coord.node.provision.cluster import create
+from coord.node.provision.layout import ClusterPlan, NodePlan
+from tests.support.bash import paste
+from tests.support.disk_nodes import SETTINGS, DiskNodes, files_in
 from tests.support.pages import Page, Shell
+from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 BLOCKS = [
     textwrap.dedent(block)
     for block in re.findall(r"```bash\n(.*?) *```", Page("operations/recovery.md").text, re.DOTALL)
 ]
-VERIFY, MOVE, RESTORE, REHEARSE, DRY_RUN, RECOVER, ADD, RESUME = BLOCKS
+BUILD, VERIFY, RESTORE, REHEARSE, DRY_RUN, RECOVER, ADD, PROMOTE, RESUME = BLOCKS
 PAYLOAD = b"kept on disk " * 200
 
 pytestmark = pytest.mark.slow
@@ -34,23 +41,20 @@ class Operator(Shell):
     """Runs blocks in the directory of a node."""
 
     def __init__(self, nodes: DiskNodes) -> None:
-        super().__init__(nodes.endpoints(), mv=self._move)
+        super().__init__(nodes.endpoints())
         self.nodes = nodes
 
     async def on(self, node_id: str, block: str) -> str:
         peer, client = self.nodes.addresses[node_id]
         block = block.replace("10.0.0.2:7400", client).replace("10.0.0.2:7500", peer)
         with contextlib.chdir(self.nodes.folder / node_id):
-            return " ".join((await self.run(block.replace(" n2", f" {node_id}"))).split())
+            return " ".join((await paste(self, block.replace(" n2", f" {node_id}"))).split())
 
     async def coord(self, *arguments: str) -> None:
         if arguments[0] == "serve":
             await self.nodes.start(Path.cwd().name)
         else:
             await super().coord(*arguments)
-
-    async def _move(self, source: str, target: str) -> None:
-        await asyncio.to_thread(Path(source).rename, target)
 
     async def resume(self) -> None:
         """Run the last step, and check that the task from before the disaster runs."""
@@ -85,7 +89,6 @@ async def test_restore_a_backup(operator: Operator, tmp_path: Path) -> None:
     nodes = operator.nodes
     assert "ok:" in await operator.on("n1", VERIFY)
     for node_id in nodes.ids:
-        await operator.on(node_id, MOVE)
         assert "starts on hold" in await operator.on(node_id, RESTORE)
     servers = [node.server for node in nodes.nodes.values()]
     await eventually(lambda: not any(one.state_machine.state.ctx.restoring for one in servers))
@@ -108,7 +111,7 @@ async def test_recover_from_a_surviving_node(
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"yes\n")))
     assert "data/before-recovery-1" in await operator.on("n1", RECOVER)
     for node_id in ("n2", "n3"):
-        await operator.on(node_id, ADD)
+        await operator.on(node_id, ADD + PROMOTE)
     added = [node.server.replicator for node in operator.nodes.nodes.values()]
     await eventually(lambda: all(one.status().role != "learner" for one in added))
     await operator.resume()
@@ -129,3 +132,72 @@ async def test_rehearse_with_a_local_cluster(operator: Operator, tmp_path: Path)
         assert cluster.pids
     finally:
         cluster.down(grace_ms=0)
+
+
+@pytest.fixture(params=["n3", "n4"])
+async def replaced(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Operator]:
+    """A stopped, secured cluster in which a host that joined with a token has replaced that of n3.
+    The first two configurations and the credentials still list the old host."""
+    new, nodes = request.param, DiskNodes(tmp_path / "cluster", 0)
+    plans = [NodePlan(one, "127.0.0.1", free_port(), free_port()) for one in ("n3", "n1", "n2")]
+    files = create(nodes.folder, ClusterPlan("coord", tuple(plans)))
+    monkeypatch.setenv("COORD_CREDENTIALS", str(files.credentials))
+    for name, value in SETTINGS.items():
+        monkeypatch.setenv(f"COORD_{name.upper()}", str(value))
+    async with nodes:
+        await nodes.serving("n1", "n2", "n3")
+        states = [node.server.state_machine for node in nodes.nodes.values()]
+        await eventually(lambda: all(is_guarded(one.state.settings) for one in states))
+        await nodes.stop("n3")
+        (nodes.folder / "n3").rename(tmp_path / "dead")
+        async with Client(credentials=files.credentials) as client:
+            await client.tasks.submit("q", PAYLOAD)
+            await client.cluster.remove_member("n3")
+            token = await client.auth.create_join_token(new)
+            listens = (f"127.0.0.1:{free_port()}" for _ in range(2))
+            await asyncio.to_thread(join, token.text, Newcomer(nodes.folder / new, "", *listens))
+            await nodes.serving(new)
+            await client.cluster.promote_member(new)
+            backup = await client.backups.create(tmp_path / "backups")
+        await nodes.stop()
+        nodes.ids = ("n1", "n2", new)
+        for one in nodes.config(new).cluster_members():
+            nodes.addresses[one.node_id] = (one.peer_address, one.client_address)
+        made = Operator(nodes)
+        made.endpoints, made.variables["FILE"] = files.plan.endpoints, backup.path
+        yield made
+
+
+def update_members(nodes: DiskNodes) -> None:
+    listed = json.dumps([f"{one}={','.join(nodes.addresses[one])}" for one in nodes.ids])
+    for file in map(nodes.file, nodes.ids):
+        file.write_text(re.sub(r"(?s)members = \[.*?\]", f"members = {listed}", file.read_text()))
+
+
+async def test_members_can_be_corrected_after_a_restore(replaced: Operator) -> None:
+    nodes = replaced.nodes
+    for node_id in nodes.ids:
+        nodes.lose_disk(node_id)
+        assert "correct `members`" in await replaced.on(node_id, RESTORE)
+    await nodes.stop()
+    update_members(nodes)
+    await nodes.serving()
+    await replaced.resume()
+
+
+async def test_recover_from_the_host_that_joined(
+    replaced: Operator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes = replaced.nodes
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"yes\n")))
+    await replaced.on(nodes.ids[-1], RECOVER)
+    update_members(nodes)
+    (replaced.endpoints,) = nodes.endpoints(nodes.ids[-1])
+    for node_id in ("n1", "n2"):
+        nodes.lose_disk(node_id)
+        await replaced.on(node_id, ADD + PROMOTE)
+    added = [node.server.replicator for node in nodes.nodes.values()]
+    await eventually(lambda: all(one.status().role != "learner" for one in added))
+    await replaced.resume()
