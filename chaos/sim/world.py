@@ -367,7 +367,8 @@ class World:
             self.note(f"{node.node_id} stopped itself: {error}")
             self.faults.restart_later(node)
         else:
-            self._fail(error, f"{node.node_id} stopped itself: {error!r}")
+            cause = f" from {error.__cause__!r}" if error.__cause__ else ""
+            self._fail(error, f"{node.node_id} stopped itself: {error!r}{cause}")
 
     def node_refused(self, node: SimNode, error: Exception) -> None:
         self.kill(node, power_loss=False)

@@ -40,6 +40,14 @@ def recover(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only show what may be lost; change nothing.")
     ] = False,
+    before_index: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N",
+            min=1,
+            help="Drop log entry N and all later ones. Use it if every node stops at that entry.",
+        ),
+    ] = None,
     output: OutputOption = None,
 ) -> None:
     """Rebuild a cluster that has permanently lost its quorum, from one stopped node.
@@ -48,14 +56,17 @@ def recover(
     command first shows what may be lost, and asks. It keeps the node's previous files."""
     require_posix("coord recover")
     from coord.node.recovery import recover as recovery
-    from coord.node.recovery.stopped import open_stopped
+    from coord.node.recovery.stopped import fails_up_to, open_stopped
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)
     facts: dict[str, Any] = {"cluster_id": target.cluster_id, "node_id": target.node_id}
     done = None if dry_run else recovery.finish_interrupted(target.data_dir)
     if done is None:
-        with open_stopped(target.data_dir) as node:
+        if before_index is not None:
+            facts["before_index"] = before_index
+            facts["entry_fails"] = fails_up_to(target.data_dir, before_index)
+        with open_stopped(target.data_dir, before_index) as node:
             recovery.check_owner(node, target)
             facts |= _assess(node, settings)
             facts["missing_values"] = recovery.count_missing_values(node)
@@ -64,7 +75,7 @@ def recover(
                     (note if out.is_json else out.line)(line)
             if not dry_run:
                 if not yes:
-                    _confirm(out, target.node_id)
+                    _confirm(out, target.node_id, node.dropped_entries)
                 (own,) = (m for m in settings.cluster_members() if m.node_id == target.node_id)
                 done = recovery.recover(node, target, own)
     _report(out, facts, done)
@@ -84,6 +95,7 @@ def _assess(node: StoppedNode, settings: ServerConfig) -> dict[str, Any]:
         "revision": state.revision,
         "log_index": node.index,
         "log_term": node.term,
+        "dropped_entries": node.dropped_entries,
         "last_write_unix_ms": state.wall_ms,
         "tasks": len(state.tasks),
         "keys": len(state.kv),
@@ -110,7 +122,9 @@ def _describe(facts: dict[str, Any]) -> list[str]:
         f"{facts['log_term']}, log index {facts['log_index']}, last write {last_write} (tasks: "
         f"{facts['tasks']}, keys: {facts['keys']})"
     ]
-    if facts["may_lose_writes"]:
+    if "before_index" in facts:
+        lines += _describe_cut(facts)
+    elif facts["may_lose_writes"]:
         lines.append(
             f"Writes that the other members acknowledged after {last_write} will be lost, and "
             "writes that were in progress then may take effect. If several nodes survived, "
@@ -129,16 +143,51 @@ def _describe(facts: dict[str, Any]) -> list[str]:
     if dropped := facts["dropped_members"]:
         lines.append(f"These nodes will no longer be members: {', '.join(dropped)}.")
     if running := facts["running_members"]:
+        instead = (
+            f"If they still serve, rebuild {node_id}"
+            if "before_index" in facts
+            else f"If they and {node_id} are a majority, start {node_id}"
+        )
         lines.append(
-            f"WARNING: these nodes are still running: {', '.join(running)}. If they and {node_id} "
-            f"are a majority, start {node_id} instead and lose nothing. Otherwise stop them first."
+            f"WARNING: these nodes are still running: {', '.join(running)}. {instead} instead and "
+            "lose nothing. Otherwise stop them first."
         )
     return lines
 
 
-def _confirm(out: Output, node_id: str) -> None:
+def _describe_cut(facts: dict[str, Any]) -> list[str]:
+    index, dropped = facts["before_index"], facts["dropped_entries"]
+    if not dropped:
+        advice = (
+            "It may lack acknowledged writes: recover another node that stopped at that entry."
+            if facts["may_lose_writes"]
+            else "Check the index in the node's latest `node.fatal` event."
+        )
+        return [f"WARNING: this node's log ends before entry {index}, so none is dropped. {advice}"]
+    count = f"Recovery drops {_entries(dropped)}, starting with entry {index}."
+    if not facts["entry_fails"]:
+        return [
+            count,
+            f"WARNING: replaying entry {index} reproduces no bug, so acknowledged writes may "
+            "be lost. Check the index in this node's latest `node.fatal` event, or omit "
+            "--before-index.",
+        ]
+    return [
+        count,
+        f"If this node stopped at entry {index} and no node ever got past it, no acknowledged "
+        "write is lost. If one did, for example before an upgrade, all writes after "
+        f"{utc_time(facts['last_write_unix_ms'])} are lost: start that node's release instead.",
+    ]
+
+
+def _entries(count: int) -> str:
+    return counted(count, "log entry", "log entries")
+
+
+def _confirm(out: Output, node_id: str, dropped_entries: int) -> None:
     out.flush()
-    sys.stderr.write(f"Make {node_id} the only member of the cluster? [y/N] ")
+    action = f"Drop {_entries(dropped_entries)} and make" if dropped_entries else "Make"
+    sys.stderr.write(f"{action} {node_id} the only member of the cluster? [y/N] ")
     sys.stderr.flush()
     _, answer = next(read_lines(standard_input()), (0, None))
     if answer is None:
@@ -156,6 +205,8 @@ def _report(out: Output, facts: dict[str, Any], done: Recovered | None) -> None:
             "with VALUE_LOST, and so do backups unless you pass --skip-missing-values."
         )
     if out.is_json:
+        if "before_index" in facts:
+            warnings += _describe_cut(facts)
         outcome = {
             "recovered": done is not None,
             "previous_files": done and str(done.previous_files),
@@ -164,6 +215,11 @@ def _report(out: Output, facts: dict[str, Any], done: Recovered | None) -> None:
         out.json({**facts, **outcome, "warnings": warnings})
     elif done is not None:
         out.line(f"recovered {facts['node_id']}; its previous files are in {done.previous_files}")
+        if facts.get("dropped_entries"):
+            out.line(
+                "The same request or timer can stop the cluster again. Before you start this node, "
+                "see docs/operations/crash-loop.md."
+            )
         out.line(
             "Start this node. Then, for each other node in turn: run `coord member add`, start the "
             "node with an empty data directory, and run `coord member promote`."

@@ -18,6 +18,7 @@ from coord.embedded.sockets import socket_directory
 from coord.node.codec.errors import UnknownCommandError
 from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
+from coord.node.runtime.failed_entry import EntryFailedError
 from coord.node.runtime.logs import set_up_logs
 from coord.replication.port import WriteBlock, WriteBlockedError
 
@@ -130,7 +131,10 @@ class _Process:
         try:
             for user in () if self._unused.is_set() else self._waiting:
                 _send(user, _explain(error))
-            log.error("node.fatal", exc_info=error)
+            if isinstance(error, EntryFailedError):
+                log.error("node.fatal", why=str(error), exception=error.frames)
+            else:
+                log.error("node.fatal", exc_info=error)
         finally:
             self._exit(1)
 

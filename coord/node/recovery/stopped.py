@@ -7,6 +7,7 @@ writes that were never acknowledged."""
 from __future__ import annotations
 
 import contextlib
+import gc
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,12 +16,12 @@ from coord.core.base.table import SnapshotFormatError
 from coord.core.batch import Applied
 from coord.core.machine import Machine
 from coord.node.codec.envelope import to_batch
-from coord.node.codec.errors import CodecError, UnknownCommandError
+from coord.node.codec.errors import CodecError
 from coord.node.codec.snapshot import decode_snapshot
 from coord.node.history.capture import Capture
 from coord.node.history.values import HeldValues
 from coord.node.recovery.errors import RecoveryError
-from coord.node.runtime.failed_entry import RUNBOOK, describe_failed_entry
+from coord.node.runtime.failed_entry import NOT_BUGS, describe_failed_entry, remedy_for
 from coord.node.runtime.gc import building
 from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
@@ -41,6 +42,10 @@ from coord.storage.wal import (
 )
 from coord.storage.wal.read_only import ReadOnlyFileSystem
 from coord.storage.wal.recovery import recover
+
+
+class _ReplayError(RecoveryError):
+    """An entry of the log raised an exception."""
 
 
 @dataclass(slots=True)
@@ -98,6 +103,19 @@ def open_stopped(path: Path | str, before_index: int | None = None) -> Iterator[
             yield node
         finally:
             node.close_values()
+
+
+def fails_up_to(path: Path | str, index: int) -> bool:
+    """Return whether the entry at `index`, or an earlier one, raises an exception in this build.
+    This loads the state. Other problems are left for `open_stopped` to report."""
+    try:
+        with open_stopped(path, index + 1):
+            return False
+    except RecoveryError as error:
+        return isinstance(error, _ReplayError)
+    finally:  # the state has cycles, and the caller is about to load another one
+        gc.unfreeze()
+        gc.collect()
 
 
 @contextlib.contextmanager
@@ -180,15 +198,11 @@ def _apply(machine: Machine, runs: Capture, index: int, data: bytes) -> Applied:
     try:
         applied = machine.apply(to_batch(data))
         runs.entry_applied(applied.events)
-    except (UnknownCommandError, MemoryError):  # no reason to drop the entry
+    except NOT_BUGS:
         raise
     except Exception as error:
         failed = describe_failed_entry(index, data, error)
-        raise RecoveryError(
-            f"{failed.summary}. If other nodes still serve, rebuild this one. Otherwise use a "
-            f"version of coord without this bug, or pass --before-index {index} to drop this "
-            f"entry and all later ones. Read {RUNBOOK} first.\n{failed.frames}"
-        ) from None
+        raise _ReplayError(f"{failed.summary}. {remedy_for(index)}") from None
     runs.queued_bytes = 0  # the log's size is the bound here
     return applied
 

@@ -10,10 +10,13 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from coord.node.codec.envelope import decode_envelope
-from coord.node.codec.errors import CodecError
+from coord.node.codec.errors import CodecError, UnknownCommandError
 from coord.node.codec.kinds import ROWS
+from coord.replication.errors import ApplyFailedError
 
 RUNBOOK: Final = "docs/operations/crash-loop.md"
+# The remedy for these is a newer release or more memory, never to drop the entry.
+NOT_BUGS: Final = (UnknownCommandError, MemoryError)
 _MAX_FRAMES: Final = 40
 
 
@@ -23,6 +26,24 @@ class FailedEntry(NamedTuple):
 
     summary: str
     frames: str
+
+
+class EntryFailedError(ApplyFailedError):
+    """A running node could not apply the entry at `index`. Do not log `__cause__`."""
+
+    def __init__(self, index: int, failed: FailedEntry) -> None:
+        super().__init__(failed.summary)
+        self.index = index
+        self.frames = failed.frames
+
+
+def remedy_for(index: int) -> str:
+    """Return the advice for a data directory whose entry at `index` cannot be applied."""
+    return (
+        "If other nodes still serve, rebuild this one. Otherwise keep every data directory, and "
+        f"follow {RUNBOOK}: start a release without this bug, or pass --before-index {index} to "
+        "`coord recover` or `coord backup create` to drop this entry and all later ones."
+    )
 
 
 def describe_failed_entry(index: int, data: bytes, error: BaseException) -> FailedEntry:

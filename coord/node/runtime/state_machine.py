@@ -23,6 +23,7 @@ from coord.node.codec.envelope import BatchCache, to_batch
 from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.node.codec.values import OnRefs
 from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.failed_entry import NOT_BUGS, EntryFailedError, describe_failed_entry
 from coord.node.runtime.gc import building
 from coord.replication.port import DigestGivenUpError, DigestSource, OnKeys, SnapshotSource
 from coord.storage.values.front import Values
@@ -117,17 +118,22 @@ class ReplicatedStateMachine:
     def apply(self, index: int, term: int, data: bytes) -> Applied:
         """See `StateMachine.apply`. Any error must stop the node: an entry from a newer version, a
         damaged entry, or a broken invariant."""
-        batch = to_batch(data, self._cache, self._decode)
-        applied = self.machine.apply(batch)
-        for ref, stored in applied.values:
-            self.values.put(ref.key, stored)
-        self.values.note_referenced(self.machine.state.ctx.refs.size)
-        ctx = self.machine.state.ctx
-        self._clock.on_applied(ctx.now_ms + ctx.held_ms)
-        if ctx.session_timers is not ctx.timers:  # a restored cluster
-            self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
-        for callback in self._on_applied:
-            callback(applied.events)
+        try:
+            batch = to_batch(data, self._cache, self._decode)
+            applied = self.machine.apply(batch)
+            for ref, stored in applied.values:
+                self.values.put(ref.key, stored)
+            self.values.note_referenced(self.machine.state.ctx.refs.size)
+            ctx = self.machine.state.ctx
+            self._clock.on_applied(ctx.now_ms + ctx.held_ms)
+            if ctx.session_timers is not ctx.timers:  # a restored cluster
+                self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
+            for callback in self._on_applied:
+                callback(applied.events)
+        except NOT_BUGS:
+            raise
+        except Exception as error:
+            raise EntryFailedError(index, describe_failed_entry(index, data, error)) from error
         return applied
 
     def was_heavy(self) -> bool:

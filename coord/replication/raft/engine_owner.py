@@ -64,6 +64,8 @@ class EngineOwner:
         self._state_check.before_apply(index)
         try:
             result = self._machine.apply(index, term, data)
+        except ApplyFailedError:
+            raise
         except Exception as error:
             what = f"entry {index} of term {term} cannot be applied"
             raise ApplyFailedError(f"{what} ({type(error).__name__}): {error}") from error

@@ -14,6 +14,7 @@ from coord.node.codec.envelope import EnvelopeItem, encode_envelope
 from coord.node.codec.errors import CodecError, UnknownCommandError
 from coord.node.codec.kinds import CommandKind
 from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.failed_entry import EntryFailedError
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.pb import task_pb2
 from tests.support.core_machine import new_machine
@@ -90,7 +91,7 @@ def test_a_snapshot_is_the_state_as_it_was_and_restores_it() -> None:
 
 def test_what_is_not_understood_stops_the_node() -> None:
     replica = ReplicatedStateMachine(ClusterClock())
-    with pytest.raises(CodecError):
+    with pytest.raises(EntryFailedError, match=r"1 raised DecodeError \(requests: unreadable"):
         replica.apply(1, 1, b"\xc1")
     newer = encode_envelope(1, 1, [EnvelopeItem(9_999, "", 0, 0, 0, b"")])
     with pytest.raises(UnknownCommandError):
