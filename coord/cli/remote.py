@@ -11,7 +11,7 @@ import typer
 
 from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
-from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
+from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError, explain
 from coord.cli.output import Format, Output, note
 from coord.cli.task_ids import with_task_ids
 from coord.cli.unreachable import no_node_text
@@ -70,6 +70,7 @@ class Remote:
         self.given_namespace = common.namespace
         self.timeout_is_given = common.timeout_ms is not None
         self.cut_note = ""  # printed after the output
+        self.error_note = ""  # appended to the error, if the command fails
 
     def cut(self, found: list[T], limit: int, cursor: Callable[[T], str] | None = None) -> list[T]:
         """Return `limit` rows of a listing that asked for one more, and note whether it got more.
@@ -175,6 +176,16 @@ async def _run(
     body: Callable[..., Awaitable[None]], common: Common, store: FindStore, values: Any
 ) -> None:
     cli = Remote(common, store, values)
+    try:
+        await _run_body(body, cli, values)
+    except (CommandError, CoordError) as error:
+        if not cli.error_note:
+            raise
+        shown = explain(error) if isinstance(error, CoordError) else error
+        raise CommandError(f"{shown}; {cli.error_note}", shown.code) from error
+
+
+async def _run_body(body: Callable[..., Awaitable[None]], cli: Remote, values: Any) -> None:
     try:
         await body(cli, **await with_task_ids(values, cli.client))
         if cli.cut_note:

@@ -315,6 +315,8 @@ class Kv:
         async def delete(first: bytes, page_end: bytes) -> int:
             left_ms = max(1, deadline.remaining_ms)
             result = await self.delete_range(first, page_end, fence=fence, timeout_ms=left_ms)
+            if result.deleted and self._core.on_deletion:
+                self._core.on_deletion(result.revision)
             return result.deleted
 
         async def read_keys(first: bytes, limit: int) -> RangeResult:

@@ -70,6 +70,9 @@ class FakeClient:
     async def __aexit__(self, *_: object) -> None:
         return None
 
+    async def open_session(self) -> int:
+        return 41
+
     def on_session_lost(self, callback: Callable[..., None]) -> None:
         self.session_lost = callback
 

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.amounts import AMOUNT, bound_ms, period_ms, size_bytes
+from coord.cli.deletions import deleting
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.history.export import export
 from coord.cli.history.filters import (
@@ -204,14 +205,17 @@ async def erase(
     """Erase a task, a workflow with its tasks, or a queue's tasks from every node's history."""
     if bool(run_id) == bool(queue):
         raise CommandError("specify either an id or --queue", USAGE)
-    async with cli.client() as client:
-        if queue:
+    if queue:
+        async with cli.client() as client, deleting(cli, client, "erasure") as deletion:
             await client.history.erase_queue(queue)
-        found = bool(queue) or await client.history.erase(run_id, kind=kind or "")
+        deletion.report(cli.out, f"erased the tasks of queue {queue} from the history", queue=queue)
+        return
+    async with cli.client() as client:
+        found = await client.history.erase(run_id, kind=kind or "")
     if cli.out.is_json:
-        cli.out.json({"queue": queue} if queue else {"id": run_id, "found": found})
+        cli.out.json({"id": run_id, "found": found})
     elif found:
-        cli.out.line(f"erased {run_id or f'the tasks of queue {queue}'} from the history")
+        cli.out.line(f"erased {run_id} from the history")
     else:
         cli.out.line(f"the leader's history has no finished run {run_id}; any records are erased")
 

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from coord.cli.deletions import deleting
 from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import Column, byte_count, bytes_cell, bytes_json, note, raw, utc_time
 from coord.cli.remote import Remote, group, remote
@@ -174,12 +175,11 @@ async def clear(cli: Remote, name: Name, workflow: OfWorkflow = False) -> None:
     """Delete all keys of a board. Exit with 1 if it has none."""
     async with cli.client() as client:
         board = await _board(client, name, workflow)
-        if not await board.clear():
-            raise CommandError(f"board {name!r} has no keys", REFUSED)
-    if cli.out.is_json:
-        cli.out.json({"board": name, "cleared": True})
-    else:
-        cli.out.line(f"cleared {name}")
+        async with deleting(cli, client) as deletion:
+            existed = await board.clear()
+    if not existed:
+        raise CommandError(f"board {name!r} has no keys", REFUSED)
+    deletion.report(cli.out, f"cleared {name}", board=name, cleared=True)
 
 
 @remote(app, "watch")

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from coord.cli.deletions import deleting
 from coord.cli.exits import REFUSED, USAGE, CommandError
 from coord.cli.keys.lease import lease_id_of
 from coord.cli.keys.txn_text import parse_condition, parse_operation
@@ -23,6 +24,7 @@ from coord.client import (
     Put,
     PutResult,
     RangeResult,
+    RevisionError,
     TxnResult,
     WatchEvent,
 )
@@ -45,6 +47,17 @@ async def get(
     value_only: Annotated[
         bool, typer.Option("--value-only", help="Print only the raw bytes of the value.")
     ] = False,
+    revision: Annotated[
+        int | None,
+        whole(
+            "--revision",
+            low=1,
+            high=(1 << 63) - 1,
+            help="Read as of this revision. To see what a deletion removed, subtract 1 from its "
+            "revision.",
+            show_default="the latest",
+        ),
+    ] = None,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
@@ -54,15 +67,22 @@ async def get(
     if not prefix:
         not_empty(key)
     allowed = staleness(stale, max_stale_ms)
-    async with cli.client() as client:
-        if prefix:
-            found = await client.kv.get_prefix(to_bytes(key), stale=allowed)
-        else:
-            one = await client.kv.get(to_bytes(key), stale=allowed)
-            if one is None:
-                show_age(allowed)
-                raise CommandError(f"key {key!r} not found", REFUSED)
-            found = [one]
+    options: dict[str, Any] = {"revision": revision or 0, "stale": allowed}
+    try:
+        async with cli.client() as client:
+            if prefix:
+                found = await client.kv.get_prefix(to_bytes(key), **options)
+            else:
+                one = await client.kv.get(to_bytes(key), **options)
+                found = [] if one is None else [one]
+    except RevisionError as error:
+        if revision is None:
+            raise
+        raise _unreadable(revision, error) from error
+    when = f" at revision {revision}" if revision else ""
+    if not found and not prefix:
+        show_age(allowed)
+        raise CommandError(f"key {key!r} not found{when}", REFUSED)
     if value_only:
         raw(found[0].value)
     elif cli.out.is_json:
@@ -86,9 +106,22 @@ async def get(
                 )
                 for kv in found
             ],
-            "no keys",
+            f"no keys{when}",
         )
     show_age(allowed)
+
+
+def _unreadable(revision: int, error: RevisionError) -> CommandError:
+    if error.reason == "REVISION_COMPACTED":
+        oldest = error.metadata.get("compacted")
+        start = f", and the key history begins at {oldest}" if oldest else ""
+        problem = (
+            f"has been compacted{start}: read the keys from a backup, as described in "
+            "docs/operations/undo-deletion.md"
+        )
+    else:
+        problem = "is in the future: check the number, and that it comes from this cluster"
+    return CommandError(f"revision {revision} {problem} ({error.reason})")
 
 
 @remote(app, "history")
@@ -188,18 +221,20 @@ async def delete(
         raise CommandError("--all cannot be combined with KEY or --prefix", USAGE)
     if not everything:
         not_empty(key, "; use --all to delete all keys" if prefix else "")
-    prefix = prefix or everything
+    fences = fences_in(fence)
+    if prefix or everything:
+        async with cli.client() as client, deleting(cli, client) as deletion:
+            client._core.on_deletion = deletion.applied_at
+            deleted = await client.kv.delete_prefix(to_bytes(key), fence=fences)
+        deletion.report(cli.out, f"{counted(deleted, 'key')} deleted", deleted=deleted)
+        return
     async with cli.client() as client:
-        if prefix:
-            deleted = int(await client.kv.delete_prefix(to_bytes(key), fence=fences_in(fence)))
-        else:
-            deleted = int(await client.kv.delete(to_bytes(key), fence=fences_in(fence)))
-    if not deleted and not prefix:
-        raise CommandError(f"key {key!r} not found", REFUSED)
+        if not await client.kv.delete(to_bytes(key), fence=fences):
+            raise CommandError(f"key {key!r} not found", REFUSED)
     if cli.out.is_json:
-        cli.out.json({"deleted": deleted})
+        cli.out.json({"deleted": 1})
     else:
-        cli.out.line(f"{counted(deleted, 'key')} deleted")
+        cli.out.line("1 key deleted")
 
 
 @remote(app, "txn")

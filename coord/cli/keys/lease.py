@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
+from coord.cli.deletions import deleting
 from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote, group, remote
@@ -94,13 +95,11 @@ async def _renew_despite_outages(client: Client, lease: int) -> int:
 @remote(app, "revoke")
 async def revoke(cli: Remote, lease: LeaseId) -> None:
     """End a lease and delete its keys. Exit with 1 if it has already ended."""
-    async with cli.client() as client:
-        if not await client.leases.revoke(lease):
-            raise _not_found(lease)
-    if cli.out.is_json:
-        cli.out.json({"id": str(lease), "revoked": True})
-    else:
-        cli.out.line(f"lease {lease} revoked")
+    async with cli.client() as client, deleting(cli, client) as deletion:
+        existed = await client.leases.revoke(lease)
+    if not existed:
+        raise _not_found(lease)
+    deletion.report(cli.out, f"lease {lease} revoked", id=str(lease), revoked=True)
 
 
 @remote(app, "get")

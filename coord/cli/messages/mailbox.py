@@ -9,6 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
+from coord.cli.deletions import deleting
 from coord.cli.exits import CommandError
 from coord.cli.messages import topic
 from coord.cli.messages.views import (
@@ -233,10 +234,11 @@ async def discard(
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
     """Delete a mailbox with its messages and agent state. Exit with 1 if it does not exist."""
-    async with cli.client() as client:
-        if not await client.mailboxes.delete(name):
-            raise CommandError(f"mailbox {name!r} does not exist")
-    report(cli.out, f"deleted mailbox {name}", mailbox=name, deleted=True)
+    async with cli.client() as client, deleting(cli, client) as deletion:
+        existed = await client.mailboxes.delete(name)
+    if not existed:
+        raise CommandError(f"mailbox {name!r} does not exist")
+    deletion.report(cli.out, f"deleted mailbox {name}", mailbox=name, deleted=True)
 
 
 @remote(app, "agents")

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from coord.cli.amounts import size_bytes
+from coord.cli.deletions import deleting
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.messages.views import (
     LARGEST,
@@ -274,10 +275,11 @@ def _subscription_row(one: SubscriptionInfo) -> tuple[object, ...]:
 @remote(app, "delete")
 async def delete(cli: Remote, topic: Topic) -> None:
     """Delete a topic with its messages and subscriptions. Exit with 1 if it does not exist."""
-    async with cli.client() as client:
-        if not await client.topics.delete(topic):
-            raise CommandError(f"topic {topic!r} does not exist")
-    report(cli.out, f"deleted topic {topic}", topic=topic, deleted=True)
+    async with cli.client() as client, deleting(cli, client) as deletion:
+        existed = await client.topics.delete(topic)
+    if not existed:
+        raise CommandError(f"topic {topic!r} does not exist")
+    deletion.report(cli.out, f"deleted topic {topic}", topic=topic, deleted=True)
 
 
 @remote(app, "subscribe")
@@ -342,11 +344,12 @@ async def subscribe(
 @remote(app, "unsubscribe")
 async def unsubscribe(cli: Remote, topic: Topic, subscription: Subscription) -> None:
     """Delete a subscription with its dead letters. Exit with 1 if it does not exist."""
-    async with cli.client() as client:
-        if not await client.topics.unsubscribe(topic, subscription):
-            raise CommandError(f"topic {topic!r} has no subscription {subscription!r}")
+    async with cli.client() as client, deleting(cli, client) as deletion:
+        existed = await client.topics.unsubscribe(topic, subscription)
+    if not existed:
+        raise CommandError(f"topic {topic!r} has no subscription {subscription!r}")
     line = f"deleted subscription {subscription} of {topic}"
-    report(cli.out, line, topic=topic, subscription=subscription, deleted=True)
+    deletion.report(cli.out, line, topic=topic, subscription=subscription, deleted=True)
 
 
 @remote(app, "dead-letters")
@@ -401,9 +404,10 @@ async def discard(
 ) -> None:
     """Delete dead letters. Exit with 1 if an --offset is not a dead letter."""
     chosen = chosen_offsets(offsets, everything)
-    async with cli.client() as client:
+    async with cli.client() as client, deleting(cli, client) as deletion:
         count = await client.topics.discard_dead_letters(topic, subscription, chosen)
-    report_dead_letters(cli, "discarded", count, chosen)
+    deletion.report(cli.out, f"{counted(count, 'dead letter')} discarded", discarded=count)
+    _require_all(count, chosen)
 
 
 def chosen_offsets(offsets: Sequence[int] | None, everything: bool) -> list[int] | None:
@@ -414,5 +418,9 @@ def chosen_offsets(offsets: Sequence[int] | None, everything: bool) -> list[int]
 
 def report_dead_letters(cli: Remote, done: str, count: int, chosen: list[int] | None) -> None:
     report(cli.out, f"{counted(count, 'dead letter')} {done}", **{done: count})
+    _require_all(count, chosen)
+
+
+def _require_all(count: int, chosen: list[int] | None) -> None:
     if chosen and count < len(chosen):
         raise CommandError(f"no dead letter at {len(chosen) - count} of the given offsets")

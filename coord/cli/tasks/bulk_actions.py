@@ -7,12 +7,14 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterable
+from contextlib import nullcontext
 from dataclasses import asdict
 from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
 from coord.cli.amounts import AMOUNT, bound_ms
+from coord.cli.deletions import Deletion, deleting
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, group, remote
@@ -45,6 +47,7 @@ _PAST: Final = {
     "delete": "deleted",
     "prioritize": "changed",
 }
+_DESTRUCTIVE: Final = {"cancel": "cancellation", "delete": "deletion"}
 _TASK_HELP: Final = {
     BulkAction.CANCEL: "Cancel the unfinished tasks that match.",
     BulkAction.RETRY: "Requeue the dead and cancelled tasks that match, with fresh attempts.",
@@ -227,13 +230,13 @@ async def execute(
             cli.out.line(line)
     if lost_locks:
         note(lost_locks)
-    result = BulkProgress(plan.count)
+    result, change = BulkProgress(plan.count), None
     if plan.count and not dry_run:
         if not yes:
             verb = action.capitalize() if priority is None else "Change"
             confirm(cli, f"{verb} {_runs(plan, plan.count)}")
-        result = await _run(cli, plan, reason)
-    _report(cli, plan, result, dry_run=dry_run)
+        result, change = await _run(cli, plan, reason)
+    _report(cli, plan, result, change, dry_run=dry_run)
 
 
 def _runs(plan: BulkPlan, count: int) -> str:
@@ -271,8 +274,9 @@ def _is_main() -> bool:
     return threading.current_thread() is threading.main_thread()
 
 
-async def _run(cli: Remote, plan: BulkPlan, reason: str) -> BulkProgress:
+async def _run(cli: Remote, plan: BulkPlan, reason: str) -> tuple[BulkProgress, Deletion | None]:
     last, past = BulkProgress(plan.count), _PAST[plan.action]
+    noun = _DESTRUCTIVE.get(plan.action)
 
     def remedy() -> str:
         return (
@@ -281,7 +285,10 @@ async def _run(cli: Remote, plan: BulkPlan, reason: str) -> BulkProgress:
         )
 
     try:
-        async with cli.client() as client:
+        async with (
+            cli.client() as client,
+            deleting(cli, client, noun) if noun else nullcontext() as change,
+        ):
             with progress_bar(f"0 of {plan.count:,} {past}", plan.count) as show:
                 async for last in client.bulk.run_batches(plan, reason=reason):
                     text = f"{last.changed:,} of {last.total:,} {past}"
@@ -294,10 +301,12 @@ async def _run(cli: Remote, plan: BulkPlan, reason: str) -> BulkProgress:
     except asyncio.CancelledError:
         note(f"interrupted; {remedy()}")
         raise
-    return last
+    return last, change
 
 
-def _report(cli: Remote, plan: BulkPlan, result: BulkProgress, *, dry_run: bool) -> None:
+def _report(
+    cli: Remote, plan: BulkPlan, result: BulkProgress, change: Deletion | None, *, dry_run: bool
+) -> None:
     if cli.out.is_json:
         cli.out.json(
             {
@@ -311,6 +320,7 @@ def _report(cli: Remote, plan: BulkPlan, result: BulkProgress, *, dry_run: bool)
                 "skipped": result.skipped,
                 "failed": result.failed,
                 "failures": [asdict(one) for one in result.failures],
+                **({"first_revision": change.revision} if change else {}),
             }
         )
     elif dry_run:
@@ -320,6 +330,8 @@ def _report(cli: Remote, plan: BulkPlan, result: BulkProgress, *, dry_run: bool)
             cli.out.line(f"{failure.id}: {failure.message}")
         skipped = f", {result.skipped:,} no longer matched" if result.skipped else ""
         cli.out.line(f"{_runs(plan, result.changed)} {_PAST[plan.action]}{skipped}")
+        if change:
+            change.show(cli.out)
     if result.failed:
         raise CommandError(f"{_runs(plan, result.failed)} could not be {_PAST[plan.action]}")
 

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 import typer
 
 from coord.cli.amounts import period_ms
+from coord.cli.deletions import Deletion, deleting
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, remote
@@ -127,8 +128,9 @@ async def erase(
         if not yes:
             question = f"Permanently erase {_summary(plan.keys())}"
             confirm(cli, question if plan.keys() else "Nothing matches. Wipe the nodes' files")
-        nodes = await _erase(eraser, grace_s, wait=wait)
-    _report(cli, eraser, eraser.removed, limits, nodes)
+        async with deleting(cli, client, "erasure") as deletion:
+            nodes = await _erase(eraser, grace_s, wait=wait)
+    _report(cli, eraser, eraser.removed, limits, nodes, deletion)
     _conclude(eraser, nodes)
 
 
@@ -251,8 +253,9 @@ def _report(
     keys: Mapping[str, set[str]],
     limits: list[str],
     nodes: dict[str, str] | None,
+    deletion: Deletion | None = None,
 ) -> None:
-    """`nodes` is None for a dry run."""
+    """`nodes` and `deletion` are None for a dry run."""
     if eraser.enclosing:
         parents = _some(eraser.enclosing)
         limits = [f"inputs and results in parents outside the selection: {parents}", *limits]
@@ -270,6 +273,7 @@ def _report(
                 "other_parents": sorted(eraser.enclosing),
                 "threads_left": list(left),
                 "not_reached": limits,
+                **({"revision": deletion.revision} if deletion else {}),
             }
         )
         return
@@ -279,6 +283,8 @@ def _report(
     cli.out.line("not reached:")
     for limit in limits:
         cli.out.line(f"  - {limit}")
+    if deletion:
+        deletion.show(cli.out)
 
 
 def _conclude(eraser: Eraser, nodes: Mapping[str, str]) -> None:

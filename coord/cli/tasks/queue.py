@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.amounts import amounts
+from coord.cli.deletions import deleting
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
@@ -294,12 +295,10 @@ async def delete(
     """Delete a queue with its results, dead tasks and idempotency keys.
 
     A queue with unfinished tasks is deleted only with --force, which cancels them."""
-    async with cli.client() as client:
+    async with cli.client() as client, deleting(cli, client) as deletion:
         deleted = await client.queues.delete(queue, force=force)
-    if cli.out.is_json:
-        cli.out.json({"queue": queue, "deleted": deleted})
-    else:
-        cli.out.line(f"{queue} deleted, with {deleted} {'task' if deleted == 1 else 'tasks'}")
+    line = f"{queue} deleted, with {deleted} {'task' if deleted == 1 else 'tasks'}"
+    deletion.report(cli.out, line, queue=queue, deleted=deleted)
 
 
 @remote(app, "pause")
@@ -348,13 +347,15 @@ async def clear_cache(
     if payload is not None and task_type is None:
         raise CommandError("--payload requires --type; use --type '' for untyped tasks", USAGE)
     content = None if payload is None else payload_argument(payload)
-    async with cli.client() as client:
+    async with cli.client() as client, deleting(cli, client) as deletion:
         removed = await client.queues.clear_cache(queue, type=task_type, payload=content)
     if cli.out.is_json:
-        cli.out.json({"queue": queue, "removed": removed})
+        cli.out.json({"queue": queue, "removed": removed, "revision": deletion.revision})
     else:
         cli.out.line(f"removed {counted(removed, 'cached result')} from queue {queue}")
-        if payload is not None and not removed:
+        if removed:
+            deletion.show(cli.out)
+        elif payload is not None:
             note(
                 "the payload must match byte for byte: a Python task's is compact JSON, such as"
                 " '\"text\"' with its quotes; `coord task get` shows it"

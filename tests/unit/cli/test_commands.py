@@ -553,7 +553,7 @@ def test_kv_put_and_delete(cli: Cli) -> None:
     cli.client.replies |= {"kv.put": 12, "kv.delete": True, "kv.delete_prefix": 3}
     assert cli("kv", "put", "k", "v", "-o", "json").json["revision"] == 12
     assert cli("kv", "del", "k").out == "1 key deleted\n"
-    assert cli("kv", "del", "k", "--prefix", "-o", "json").json == {"deleted": 3}
+    assert cli("kv", "del", "k", "--prefix", "-o", "json").json == {"deleted": 3, "revision": 42}
     cli.client.replies["kv.delete"] = False
     assert cli("kv", "del", "k").code == 1
     assert cli.client.calls[0][1] == (b"k", b"v")

@@ -107,7 +107,11 @@ def test_nothing_to_set_is_a_usage_error(cli: Cli, argv: tuple[str, ...]) -> Non
 
 def test_a_queue_is_deleted(cli: Cli) -> None:
     cli.client.replies["queues.delete"] = 7
-    assert cli("queue", "delete", "q", "--force", "-o", "json").json == {"queue": "q", "deleted": 7}
+    assert cli("queue", "delete", "q", "--force", "-o", "json").json == {
+        "queue": "q",
+        "deleted": 7,
+        "revision": 42,
+    }
     assert cli.client.calls == [("queues.delete", ("q",), {"force": True})]
     assert cli("queue", "delete", "q").out == "q deleted, with 7 tasks\n"
     cli.client.replies["queues.delete"] = FailedPreconditionError("has 2", "QUEUE_NOT_EMPTY")
