@@ -26,6 +26,7 @@ from coord.security.authority import Authority
 from coord.security.credentials import load_credentials, save_credentials
 from scripts.lib import gen_chart_schema
 from tests.support.api_server import ApiServer, kube_apiserver, pem_of
+from tests.support.bash import last_backup, paste
 from tests.support.containers import ROOT, Container, output_of, run_script, stop_all, tool
 from tests.support.doctor import findings_of, has
 from tests.support.etcd import etcd_server
@@ -209,7 +210,7 @@ async def kubernetes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIt
     tool("helm")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "agent.py").write_text((ROOT / "examples/hello/tasks.py").read_text())
-    cluster = Kubernetes(tmp_path, *SHARED_BACKUPS)
+    cluster = Kubernetes(tmp_path, *SHARED_BACKUPS, "--set", "config.backup_log_interval_ms=10000")
     yield cluster
     codes = await stop_all(cluster.pods.values())
     assert not any(codes), "every pod shuts down cleanly on SIGTERM"
@@ -279,10 +280,15 @@ async def test_the_autoscaling_guide_gives_keda_its_number(kubernetes: Kubernete
 async def test_the_guide_restores_a_backup(kubernetes: Kubernetes, tmp_path: Path) -> None:
     shell = await install(kubernetes)
     await shell.run("coord kv put kept before")
-    made = json.loads(await shell.run(f"coord backup create {tmp_path}/backups -o json"))
+    await eventually(lambda: any(tmp_path.glob("backups/[!.]*.backup")), what="a scheduled backup")
+    await shell.run(f"coord backup create {tmp_path}/backups")
     await shell.run("coord kv put kept after")
-    shell.variables["file"] = f"/var/backups/coord/{Path(made['path']).name}"
-    await run_script(shell, PAGE.block("maintenance=true"))
+    shell.variables["destination"] = "/var/backups/coord"
+    listed = last_backup(await paste(shell, PAGE.block("maintenance=true")))
+    built = last_backup(await paste(shell, PAGE.block("--from $destination")))
+    await shell.run(f"kubectl exec coord-2 -- coord backup verify {built}")
+    (tmp_path / "coord-1-data/data").rename(tmp_path / "lost")
+    await paste(shell, f"file=$destination/{listed}\n{PAGE.block('backup restore')}")
     assert "before" in await shell.run("coord kv get kept")
     assert has(await findings_of(shell.endpoints), "problem hold")
     await shell.run("coord cluster resume")

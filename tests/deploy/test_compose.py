@@ -16,12 +16,13 @@ import pytest
 from coord.localcluster.ports import port_is_free
 from coord.security.proxies import proxy_for
 from coord.storage.backup.destination import SUFFIX
-from tests.support.containers import DEPLOY, Container, output_of, run_script, stop_all, tool
+from tests.support.bash import last_backup, paste
+from tests.support.containers import DEPLOY, Container, output_of, stop_all, tool
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-PAGE = Page("operations/deploy.md")
+PAGE = Page("operations/deploy.md", "Docker Compose")
 NODES = ("n1", "n2", "n3")
 SUBMIT = PAGE.block("task submit").splitlines()[1]
 
@@ -66,6 +67,9 @@ class Compose:
                 assert not any(await stop_all(self.running.values()))
             case ["compose", "run", "--rm", "--no-deps", name, *command]:
                 print(await self._container(name).run(command))
+            case ["compose", "run", "--rm", name]:
+                command = [word.replace("$$", "$") for word in self.services[name]["command"]]
+                await self._container(name).run(command)
             case _:
                 assert words[:4] == ("compose", "run", "--rm", "cli")
                 print(await self._container("cli").run(words[4:]))
@@ -139,8 +143,7 @@ async def test_a_node_gets_only_its_own_files_and_renewed_certificates(
     compose: Compose, tmp_path: Path
 ) -> None:
     async def run(name: str) -> None:
-        command = [word.replace("$$", "$") for word in compose.services[name]["command"]]
-        await compose.docker("compose", "run", "--rm", "--no-deps", name, *command)
+        await compose.docker("compose", "run", "--rm", name)
 
     await run("init")
     (tmp_path / "config/backup.key").write_text("added by the operator")
@@ -173,17 +176,25 @@ async def test_the_guide_starts_a_working_cluster(compose: Compose) -> None:
 
 @pytest.mark.long
 async def test_the_guide_restores_a_scheduled_backup(compose: Compose, tmp_path: Path) -> None:
+    name, value = PAGE.block("LOG_INTERVAL").strip().split("=")
     for node in NODES:
-        compose.services[node]["environment"]["COORD_BACKUP_INTERVAL_MS"] = "5000"
+        compose.services[node]["environment"] |= {"COORD_BACKUP_INTERVAL_MS": "5000", name: value}
     shell = Shell([], docker=compose.docker)
     assert "ok       quorum" in await shell.run(PAGE.block("task submit"))
     cli = "docker compose run --rm cli coord"
     await shell.run(f"{cli} kv put kept before")
     known = len(backups_in(tmp_path))
     await eventually(lambda: len(backups_in(tmp_path)) >= known + 2, what="two more backups")
-    shell.variables["file"] = f"/var/backups/coord/{backups_in(tmp_path)[-1]}"
-    await shell.run(f"{cli} kv put kept after")
-    await run_script(shell, PAGE.block("backup restore"))
+    stop, restore = PAGE.block("backup list"), PAGE.block("backup restore")
+    listed = last_backup(await paste(shell, stop))
+    destination = stop.splitlines(keepends=True)[0]  # a terminal would keep this variable
+    built = last_backup(await paste(shell, destination + PAGE.block("--from")))
+    await shell.run(f"{cli} backup verify {built}")
+    await paste(shell, f"file={listed}\n{restore}", fails=True)
+    assert all((tmp_path / node / "data/IDENTITY").exists() for node in NODES)
+    shutil.rmtree(tmp_path / "n2")  # a new volume
+    choice = PAGE.block("file=").replace("NAME", listed)
+    assert "ON HOLD" in await paste(shell, destination + choice + restore)
     assert "before" in await shell.run(f"{cli} kv get kept")
     await shell.run(PAGE.block("cluster resume"))
     assert "Hello, Ada!" in await shell.run(SUBMIT)
