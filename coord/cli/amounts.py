@@ -52,7 +52,7 @@ def unix_ms(text: str, what: str) -> int:
     if text.isascii() and text.isdecimal():
         return int(text)
     try:
-        moment = datetime.fromisoformat(text)
+        moment = datetime.fromisoformat(re.sub(r" ?UTC$", "Z", text.strip().upper()))
     except ValueError:
         moment = None
     if moment is None or moment.tzinfo is None:
@@ -61,7 +61,7 @@ def unix_ms(text: str, what: str) -> int:
             f"2026-01-31T18:00+01:00, or Unix time in milliseconds, not {text!r}",
             USAGE,
         )
-    return int(moment.timestamp() * 1_000)
+    return round(moment.timestamp() * 1_000_000) // 1_000
 
 
 def bound_ms(text: str | None, flag: str) -> int:

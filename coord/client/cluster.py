@@ -333,6 +333,9 @@ def _backup(status: pb.BackupStatus) -> BackupStatus:
         status.interval_ms,
         status.failed_unix_ms,
         status.error,
+        status.log_interval_ms,
+        status.restorable_from_unix_ms,
+        status.restorable_until_unix_ms,
     )
 
 

@@ -61,7 +61,11 @@ class BackupStatus:
     """The newest backup that was taken with a quorum, and the state of the schedule.
 
     `last_unix_ms` is 0 if no backup is recorded, and `interval_ms` is 0 without a schedule. If the
-    last scheduled attempt failed, `failed_unix_ms` and `error` say when and why."""
+    last scheduled attempt failed, `failed_unix_ms` and `error` say when and why.
+
+    `log_interval_ms` is 0 without continuous backup. With it, any moment from
+    `restorable_from_unix_ms` to `restorable_until_unix_ms` can be restored. Both are 0 if the
+    leader knows of no such period."""
 
     last_unix_ms: int = 0
     last_revision: int = 0
@@ -69,6 +73,9 @@ class BackupStatus:
     interval_ms: int = 0
     failed_unix_ms: int = 0
     error: str = ""
+    log_interval_ms: int = 0
+    restorable_from_unix_ms: int = 0
+    restorable_until_unix_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,9 @@
 Time is divided into slots of one interval. The log records the last completed slot, so a new or
 restarted leader neither repeats nor skips the current one. A leader confirms its leadership before
 it publishes a file. If it fails between publishing and recording, its successor finds the file
-under the slot's name and records it."""
+under the slot's name and records it.
+
+If continuous backup needs a full backup between two slots, the current second is an extra slot."""
 
 from __future__ import annotations
 
@@ -18,6 +20,7 @@ from google.protobuf.message import Message
 
 from coord.common.durations import backoff
 from coord.core.backups.state import BACKUPS_LEVEL, backups_of
+from coord.node.backup_log import LogBackup
 from coord.node.codec.backups import BackupKind
 from coord.node.codec.commands import decode
 from coord.node.config import ServerConfig
@@ -38,7 +41,6 @@ _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000
 # A completed slot that lies further ahead than this came from a wrong clock.
 _MAX_CLOCK_SKEW_MS: Final = 600_000
-_MAX_ERROR_CHARS: Final = 1_000
 _LEVEL_TOO_LOW: Final = (
     "the cluster's upgrade is not complete; run 'coord cluster level raise', and until then use "
     "'coord backup create'"
@@ -63,7 +65,15 @@ def _key(config: ServerConfig) -> BackupKey | None:
 class BackupSchedule:
     """The schedule of one node. `wall_ms` returns Unix time."""
 
-    def __init__(self, config: ServerConfig, backend: Backend, wall_ms: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        config: ServerConfig,
+        backend: Backend,
+        wall_ms: Callable[[], int],
+        continuous: LogBackup | None = None,
+    ) -> None:
+        self._continuous = continuous
+        self._extra_pause_ms = 0  # the least time between the last backup and an extra one
         self._config = config
         self._backend = backend
         self._wall_ms = wall_ms
@@ -108,7 +118,11 @@ class BackupSchedule:
         now_ms = self._wall_ms()
         slot = now_ms - now_ms % self._config.backup_interval_ms
         done = backups_of(self._backend.state).slot_unix_ms
-        return slot if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS else None
+        if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS:
+            return slot
+        extra = now_ms - now_ms % 1_000
+        is_needed = self._continuous is not None and self._continuous.needs_backup
+        return extra if is_needed and extra > done + self._extra_pause_ms else None
 
     async def _attempt(self) -> str:
         """Take the backup that is due. Return what it lacks and why, or ""."""
@@ -143,11 +157,20 @@ class BackupSchedule:
             await self._submit(BackupKind.RECORD_BACKUP, record)
             await self._advance(series_id, slot)
             self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
+            self._stored(slot)
             for pruned in await asyncio.to_thread(
                 series.prune, name, config.backup_keep, key, history=history
             ):
                 self._log.info("backup.pruned", path=place.path(pruned))
+            await asyncio.to_thread(series.prune_log, name, config.backup_keep)
         return problem
+
+    def _stored(self, slot: int) -> None:
+        """Extra backups become rarer, or a lasting fault would soon replace all the older ones."""
+        is_extra = slot % self._config.backup_interval_ms
+        self._extra_pause_ms = max(_FIRST_RETRY_MS, 4 * self._extra_pause_ms) if is_extra else 0
+        if self._continuous is not None:
+            self._continuous.backup_stored()
 
     async def _store(
         self, place: Destination, series: Series, name: str, key: BackupKey | None, *, history: bool
@@ -161,10 +184,12 @@ class BackupSchedule:
             self._log.debug("backup.cleanup_failed", why=str(error))
         barrier = self._backend.replicator.read_barrier
         with suppress(BackupExistsError):
-            async with aclosing(self._parts_while_leading(history)) as parts:
+            async with aclosing(self._parts_while_leading(name, key, history)) as parts:
                 await save(parts, place, key, name=name, before_commit=barrier)
 
-    async def _parts_while_leading(self, history: bool) -> AsyncGenerator[pb.BackupPart]:
+    async def _parts_while_leading(
+        self, name: str, key: BackupKey | None, history: bool
+    ) -> AsyncGenerator[pb.BackupPart]:
         backend, leadership = self._backend, self._backend.leadership
         await backend.replicator.read_barrier()
         term, now_ms = leadership.term, self._wall_ms()
@@ -175,6 +200,8 @@ class BackupSchedule:
                 async for part in parts:
                     if not leadership.is_leader or leadership.term != term:
                         break
+                    if self._continuous is not None and part.HasField("manifest"):
+                        self._continuous.backup_began(name, part.manifest.applied_index, key)
                     in_history = bool(part.history)
                     yield part
                 else:
@@ -203,16 +230,11 @@ class BackupSchedule:
         self._report(why)
 
     def _report(self, why: str) -> None:
-        activity, why = self._backend.backups, why[:_MAX_ERROR_CHARS]
-        if why != activity.error:
-            self._log.error("backup.failed", why=why)
         self._done_at_failure = backups_of(self._backend.state).slot_unix_ms
-        activity.error = why.encode(errors="backslashreplace").decode()
-        activity.failed_unix_ms = self._wall_ms()
+        self._backend.backups.schedule_failure.set(why, self._wall_ms())
 
     def _clear(self) -> None:
-        activity = self._backend.backups
-        activity.error, activity.failed_unix_ms = "", 0
+        self._backend.backups.schedule_failure.set("")
         self._reset_backoff()
 
     def _reset_backoff(self) -> None:

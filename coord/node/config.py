@@ -367,6 +367,9 @@ class ServerConfig(BaseSettings):
     backup_interval_ms: int = _milliseconds(
         3_600_000, 1_000, 31 * 86_400_000, "The interval between scheduled backups."
     )
+    backup_log_interval_ms: int = _milliseconds(
+        0, 0, 3_600_000, "How often the leader also backs up new log entries. 0 turns that off."
+    )
     backup_keep: int = _count(24, 1, 100_000, "How many scheduled backups to keep.")
     backup_history: bool = _setting(
         True, "true or false", "Include the run history in scheduled backups."
@@ -437,6 +440,11 @@ class ServerConfig(BaseSettings):
         if self.in_memory and len(self.members) > 1:
             raise ValueError(
                 "in_memory: works only with a single node; set it to false for several members"
+            )
+        if self.backup_log_interval_ms and (self.in_memory or not self.backup_destination):
+            raise ValueError(
+                "backup_log_interval_ms: needs backup_destination and a log on disk; set "
+                "backup_destination and data_dir, or set it to 0"
             )
         self._check_times()
         if self.members:

@@ -14,6 +14,7 @@ import structlog
 from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
@@ -26,6 +27,7 @@ from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.rpc.server import RpcServer, ServerSettings
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.disposal import Disposal
+from coord.node.runtime.failed_entry import EntryFailedError, remedy_for
 from coord.node.runtime.gc import ScheduledGc
 from coord.node.runtime.logs import set_up_logs
 from coord.node.runtime.proposer import ProposerLimits
@@ -85,6 +87,7 @@ class Node:
         self._server: RpcServer | None = None
         self.security: NodeSecurity | None = None
         self._watching: list[asyncio.Task[None]] = []
+        self._log_backup: asyncio.Task[None] | None = None
         self._gc = ScheduledGc()
         self._disposal = Disposal()
         self._stopping = asyncio.Event()
@@ -127,8 +130,7 @@ class Node:
         self._start_wiper()
         self._start_copier()
         if self.config.backup_destination:
-            schedule = BackupSchedule(self.config, self.server.backend, self.server.clock.wall_ms)
-            self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
+            self._start_backups()
         if self.config.http_listen:
             exporter = make_exporter(self.config, self.server, lambda: not self._why_not_ready())
             self._watching.append(asyncio.create_task(exporter.run(), name="metrics"))
@@ -184,6 +186,14 @@ class Node:
         vitals.is_backing_up = lambda: server.backend.backups.running > 0
         probing = probe_peers(replicator, vitals, self.config.election_timeout_ms / 1000)
         self._watching.append(asyncio.create_task(probing, name="port-probes"))
+
+    def _start_backups(self) -> None:
+        server, config, continuous = self.server, self.config, None
+        if config.backup_log_interval_ms and isinstance(server.replicator, PySyncObjReplicator):
+            continuous = LogBackup(config, server.backend, server.replicator)
+            self._log_backup = asyncio.create_task(continuous.run(), name="backup-log")
+        schedule = BackupSchedule(config, server.backend, server.clock.wall_ms, continuous)
+        self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
 
     def _start_wiper(self) -> None:
         server, folder = self.server, self.config.data_dir
@@ -364,6 +374,9 @@ class Node:
         if server is not None:
             server.refuse_calls()
             await server.stop(0 if self._hurry.is_set() else grace_ms / 1000)
+            if self._log_backup is not None:  # its last piece must follow the last write
+                self._log_backup.cancel()
+                await asyncio.wait([self._log_backup])
             await server.replicator.stop()
         await self._probes.stop()
 
@@ -374,11 +387,14 @@ class Node:
             self._log.warning("node.removed", why=str(error))
         elif self._fatal is None:
             self._fatal = error
+            details = {"why": str(error)}
+            if isinstance(error, EntryFailedError):
+                details = {"why": f"{error}. {remedy_for(error.index)}", "exception": error.frames}
             self._log.error(
                 "node.fatal",
                 error=type(error).__name__,
-                why=str(error),
                 revision=self._server.state_machine.machine.revision if self._server else 0,
+                **details,
             )
         self._stopping.set()
 

@@ -45,20 +45,26 @@ class MemberStatus(_message.Message):
     def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ..., watchers: _Optional[int] = ...) -> None: ...
 
 class BackupStatus(_message.Message):
-    __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error")
+    __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error", "log_interval_ms", "restorable_from_unix_ms", "restorable_until_unix_ms")
     LAST_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
     LAST_NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     FAILED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    LOG_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    RESTORABLE_FROM_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    RESTORABLE_UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     last_unix_ms: int
     last_revision: int
     last_node_id: str
     interval_ms: int
     failed_unix_ms: int
     error: str
-    def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    log_interval_ms: int
+    restorable_from_unix_ms: int
+    restorable_until_unix_ms: int
+    def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ..., log_interval_ms: _Optional[int] = ..., restorable_from_unix_ms: _Optional[int] = ..., restorable_until_unix_ms: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
     __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms")

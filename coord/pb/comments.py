@@ -76,6 +76,8 @@ COMMENTS: dict[str, str] = {
     "coord.v1.BackupStatus.failed_unix_ms": "When and why the last scheduled attempt failed; 0 and empty if it did not.",
     "coord.v1.BackupStatus.interval_ms": "The interval of scheduled backups; 0 = no schedule.",
     "coord.v1.BackupStatus.last_unix_ms": "The newest backup that was taken with a quorum, scheduled or not; 0 = none is recorded.",
+    "coord.v1.BackupStatus.log_interval_ms": "The interval of continuous backup; 0 = off.",
+    "coord.v1.BackupStatus.restorable_from_unix_ms": "The latest period in which any moment can be restored; 0 = the leader knows of none.",
     "coord.v1.BackupValue.stored": "Empty for a value that `skip_missing_values` omitted.",
     "coord.v1.Backups.BackupBarrier": "Returns a log index that covers every acknowledged write. CreateBackup calls it on the leader.",
     "coord.v1.Backups.CreateBackup": "Streams a copy of the state of the node that is called: a manifest, the chunks of a snapshot, the values that it refers to, and the digest. The client sends one request. A stream that ends without the digest is incomplete.",

@@ -196,6 +196,18 @@ groups:
           summary: "There is no recent backup."
           runbook: docs/operations/alerts.md#coordbackupoverdue
 
+      - alert: CoordBackupLogBehind
+        expr: |
+          max by (job) (coord_backup_log_interval_seconds) > 0
+          unless
+          min by (job) (coord_backup_restorable_age_seconds{moment="last"})
+            < 2 * max by (job) (coord_backup_log_interval_seconds) + 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Continuous backup has fallen behind, so recent writes cannot be restored."
+          runbook: docs/operations/alerts.md#coordbackuplogbehind
+
       - alert: CoordHistoryFailing
         expr: coord_history_failing == 1
         for: 10m

@@ -215,6 +215,24 @@ tests:
         eval_time: 33m
         exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
 
+  - name: CoordBackupLogBehind fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_log_interval_seconds{job="c", instance="n1"}', values: 10x45}
+      - {series: 'coord_backup_log_interval_seconds{job="d", instance="n1"}', values: 0x45}
+      - {series: 'coord_backup_restorable_age_seconds{job="c", instance="n1", moment="first"}', values: 9000x30}
+      - {series: 'coord_backup_restorable_age_seconds{job="c", instance="n1", moment="last"}', values: 9x9 69+60x9 9x9 stale}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="CoordBackupLogBehind"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})  # the leader knows no period
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="CoordBackupLogBehind"}', value: 1}]
+
   - name: CoordHistoryFailing fires
     interval: 1m
     input_series:

@@ -119,7 +119,7 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
             await back_up_directory(data_dir, place, None)
     with pytest.raises(BackupError, match="is unknown"):
         await back_up_directory(data_dir, place, None, max_stale_ms=10**9)
-    stopped = await back_up_directory(data_dir, place, None)
+    stopped, _ = await back_up_directory(data_dir, place, None)
     assert (stopped.manifest.source, stopped.manifest.max_age_ms) == ("directory", None)
     assert stopped.manifest.revision == revision
     assert verified(stopped.path).values == verified(stale.path).values == 1
@@ -141,7 +141,7 @@ async def test_a_restarted_survivor_does_not_back_up_a_state_without_its_log(
                     await direct.backups.create(place, max_stale_ms=None, timeout_ms=200)
             await nodes.stop()
     assert not place.exists()
-    assert (await back_up_directory(nodes.data(), place, None)).manifest.revision >= revision
+    assert (await back_up_directory(nodes.data(), place, None))[0].manifest.revision >= revision
 
 
 async def test_a_cluster_that_has_lost_a_value_can_back_up_the_rest(tmp_path: Path) -> None:
@@ -160,7 +160,7 @@ async def test_a_cluster_that_has_lost_a_value_can_back_up_the_rest(tmp_path: Pa
         await nodes.stop()
         with pytest.raises(BackupError, match="--skip-missing-values"):
             await back_up_directory(nodes.data(), place, None)
-        stopped = await back_up_directory(nodes.data(), place, None, skip_missing=True)
+        stopped, _ = await back_up_directory(nodes.data(), place, None, skip_missing=True)
         assert (running.missing_values, stopped.missing_values) == (1, 1)
         assert (len(os.listdir(place)), verified(stopped.path).values) == (2, 2)
 

@@ -12,14 +12,17 @@ from typing import Annotated, Any
 
 import typer
 
+from coord.cli.amounts import bound_ms
+from coord.cli.cluster.point_in_time import rebuild, restorable_periods
 from coord.cli.cluster.restore import node_in, report_restore, warn_about_owner
-from coord.cli.exits import require_posix
+from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.interrupts import take_interrupts
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+from coord.node.recovery.moments import NO_LIMIT, Moment, iso_time
 from coord.storage.backup.encryption import BackupKey, create_key, read_key
 from coord.storage.backup.listing import list_backups
 from coord.storage.backup.locations import is_encrypted, open_backup
@@ -81,22 +84,74 @@ async def create(
         ),
     ] = False,
     history: Annotated[bool, typer.Option("--history", help="Include the run history.")] = False,
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--from",
+            metavar="DESTINATION",
+            help="Build the backup from a cluster's `backup_destination`, or starting from one "
+            "scheduled backup there. Needs no cluster, and includes the run history.",
+        ),
+    ] = None,
+    until: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            help="With --from: take the state at this time, such as 2026-01-31T18:00Z, or this "
+            "long ago, such as 10min. Default: the latest state.",
+        ),
+    ] = None,
+    before_revision: Annotated[
+        int | None,
+        whole(
+            "--before-revision",
+            low=1,
+            high=NO_LIMIT - 1,
+            help="With --from: take the state before the log entry that wrote this revision.",
+            show_default=False,
+        ),
+    ] = None,
+    before_index: Annotated[
+        int | None,
+        whole(
+            "--before-index",
+            low=1,
+            high=NO_LIMIT - 1,
+            help="With --from or --data-dir: take the state before this log entry.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Back up the cluster, including every write acknowledged so far.
 
     If the cluster has no quorum, this backs up the most current reachable node and warns how old
     its state may be."""
+    limits = bound_ms(until, "--until"), before_revision, before_index
+    if sum(map(bool, limits)) > 1:
+        raise CommandError("pass only one of --until, --before-revision and --before-index", USAGE)
+    if source is not None and (data_dir is not None or max_stale_ms is not None):
+        raise CommandError("--from cannot be combined with --data-dir or --max-stale-ms", USAGE)
+    if source is None and any(limits) and not (data_dir and before_index):
+        other = ", or --data-dir" if before_index else ""
+        raise CommandError(
+            f"a past state needs --from with the cluster's backup_destination{other}", USAGE
+        )
+    dropped = 0
     with _cleanup_on_sigterm():
-        if data_dir is not None:
+        if source is not None:
+            moment = Moment(*[limit or NO_LIMIT for limit in limits])
+            info, dropped = await rebuild(source, destination, key_in(key_file), moment)
+        elif data_dir is not None:
             from coord.node.recovery.offline_backup import back_up_directory
 
-            info = await back_up_directory(
+            info, dropped = await back_up_directory(
                 data_dir,
                 destination,
                 key_in(key_file),
                 max_stale_ms,
                 skip_missing=skip_missing,
                 history=history,
+                before_index=before_index,
             )
         else:
             async with cli.client() as client:
@@ -108,20 +163,32 @@ async def create(
                     history=history,
                 )
     if cli.out.is_json:
-        cli.out.json(_as_json(info))
+        cli.out.json(_as_json(info) | ({"dropped_entries": dropped} if any(limits) else {}))
     else:
+        if source is not None or before_index:
+            cli.out.line(_moment_reached(info.manifest, dropped))
         size = byte_count(info.bytes)
         cli.out.line(f"backed up revision {info.manifest.revision} ({size}) to {info.path}")
     warn_if_incomplete(info)
 
 
+def _moment_reached(manifest: Manifest, dropped: int) -> str:
+    unix_ms = manifest.created_unix_ms if manifest.source == QUORUM else manifest.state_unix_ms
+    later = counted(dropped, "later entry", "later entries")
+    return f"reached {iso_time(unix_ms)} at log entry {manifest.applied_index}; dropped {later}"
+
+
 @app.command("list", cls=PlainCommand)
 def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) -> None:
-    """List the backups in a destination, oldest first. Needs no cluster and no key."""
+    """List the backups in a destination, oldest first. Needs no cluster and no key.
+
+    With continuous backups, this also shows the periods that can be restored."""
     out, listing = output_of(ctx, output), list_backups(destination)
+    periods = list(restorable_periods(listing))
     if out.is_json:
         problems = [{"path": path, "error": error} for path, error in listing.problems.items()]
-        out.json({"backups": [_as_json(info) for info in listing.backups], "problems": problems})
+        backups = [_as_json(info) for info in listing.backups]
+        out.json({"backups": backups, "restorable": periods, "problems": problems})
         return
     out.table(
         (
@@ -145,6 +212,11 @@ def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) ->
         ],
         f"no backups in {destination}",
     )
+    for one in periods:
+        out.line(
+            f"restorable: {iso_time(one['from_unix_ms'])} to {iso_time(one['until_unix_ms'])} "
+            f"(cluster {one['cluster_id']}, series {one['series']})"
+        )
     for error in listing.problems.values():
         note(f"warning: {error}")
 

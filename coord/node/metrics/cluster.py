@@ -26,6 +26,12 @@ def _backup_interval_s(node: Node) -> float:
     return (node.backend.backups.interval_ms or of_peers_ms) / 1000
 
 
+def _restorable_age_s(node: Node) -> dict[LabelValues, float]:
+    activity, now_ms = node.backend.backups, node.backend.clock.wall_ms()
+    moments = {"first": activity.restorable_from_ms, "last": activity.restorable_until_ms}
+    return {(name,): max(0, now_ms - at) / 1000 for name, at in moments.items() if at}
+
+
 def _schedule_outcomes(node: Node) -> dict[LabelValues, float]:
     totals = schedule_tables(node.state).totals
     return {(outcome,): totals.get(outcome) or 0 for outcome in (STARTED, SKIPPED, MISSED)}
@@ -143,6 +149,13 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "The interval between scheduled backups, or 0 without a schedule. A leader without backup "
         "settings reports the longest interval of the other members.",
         _backup_interval_s,
+    ),
+    Gauge(
+        "coord_backup_restorable_age_seconds",
+        "The age of the `first` and the `last` moment of the latest period that continuous backup "
+        "can restore. Absent if the leader knows of none.",
+        _restorable_age_s,
+        ("moment",),
     ),
     Gauge(
         "coord_token_expiry_timestamp_seconds",

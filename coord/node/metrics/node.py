@@ -255,6 +255,11 @@ NODE: Final[tuple[Family, ...]] = (
         lambda node: node.backend.backups.running,
     ),
     Gauge(
+        "coord_backup_log_interval_seconds",
+        "The interval of continuous backup in this node's settings, or 0 if it is off.",
+        lambda node: node.backend.backups.log_interval_ms / 1000,
+    ),
+    Gauge(
         "coord_client_connections",
         "Open connections to the client port, sampled every few seconds.",
         lambda node: node.connections.open if node.connections else None,

@@ -12,7 +12,9 @@ from contextlib import closing
 from pathlib import Path
 
 from coord.core.history.state import history_tables
+from coord.core.state import State
 from coord.node.history.archive import items_of_store
+from coord.node.history.capture import Capture
 from coord.node.history.store import ERRORS, Batch, Store
 from coord.node.recovery.errors import RecoveryError
 from coord.node.recovery.stopped import StoppedNode
@@ -32,14 +34,14 @@ def history_items(
                 for file in filter(Path.is_file, source.iterdir()):
                     shutil.copyfile(file, Path(folder, file.name))
             store.load()
-            _catch_up(store, node)
+            catch_up(store, node.machine.state, node.logged_runs)
             yield from items_of_store(store, node.machine.state, saved, node.read_values)
     except ERRORS as error:
         raise RecoveryError(f"cannot copy the run history of {node.path}: {error}") from error
 
 
-def _catch_up(store: Store, node: StoppedNode) -> None:
-    state, logged = node.machine.state, node.logged_runs
+def catch_up(store: Store, state: State, logged: Capture) -> None:
+    """Write the captured runs to a store, and apply the state's erasures. Raises OSError."""
     tables = history_tables(state)
     erasures = [(at, tables.erasures[at]) for at in tables.erasures.keys_between()]
     store.write(

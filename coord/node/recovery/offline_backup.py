@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Sequence
 from contextlib import aclosing, closing
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
+from coord.core.state import State
 from coord.node.history.copier import COPY_LEVEL
 from coord.node.recovery.errors import RecoveryError
 from coord.node.recovery.history import history_items
@@ -29,11 +31,16 @@ async def back_up_directory(
     *,
     skip_missing: bool = False,
     history: bool = False,
-) -> BackupInfo:
-    """Back up a stopped node without changing its directory. This blocks the event loop while the
-    state loads. Raises BackupError."""
+    before_index: int | None = None,
+) -> tuple[BackupInfo, int]:
+    """Back up a stopped node without changing its directory. Return the backup, and the number of
+    entries that `before_index` dropped. Blocks the event loop while the state loads. Raises
+    BackupError."""
     try:
-        with closing(open_destination(location)) as destination, open_stopped(data_dir) as node:
+        with (
+            closing(open_destination(location)) as destination,
+            open_stopped(data_dir, before_index) as node,
+        ):
             if max_stale_ms is not None and not node.is_complete:
                 raise BackupError(
                     f"the age of the state in {data_dir} is unknown, because other nodes may have "
@@ -44,31 +51,29 @@ async def back_up_directory(
                     f"the cluster in {data_dir} has not completed its upgrade, so its backups "
                     "cannot include the run history; omit --history"
                 )
-            async with aclosing(_parts(node, skip_missing, history)) as parts:
-                return await save(parts, destination, key)
+            read = node.read_values if skip_missing else partial(_read_all, node)
+            items = partial(history_items, node) if history else None
+            async with aclosing(
+                parts_of(node.machine.state, _manifest(node), read, items)
+            ) as parts:
+                return await save(parts, destination, key), node.dropped_entries
     except RecoveryError as error:
         raise BackupError(str(error)) from error
 
 
-async def _parts(
-    node: StoppedNode, skip_missing: bool, history: bool
-) -> AsyncGenerator[pb.BackupPart]:
-    saved: set[bytes] = set()
+def _read_all(node: StoppedNode, keys: Sequence[bytes]) -> list[bytes | None]:
+    found = node.read_values(keys)
+    if None in found:
+        raise BackupError(
+            f"value {keys[found.index(None)][:8].hex()} is missing or damaged in {node.path}; use "
+            "another node's data directory, or back up the rest with --skip-missing-values"
+        )
+    return found
 
-    async def read_values(keys: Sequence[bytes]) -> list[bytes]:
-        saved.update(keys)
-        found = []
-        for key, stored in zip(keys, node.read_values(keys), strict=True):
-            if stored is None and not skip_missing:
-                raise BackupError(
-                    f"value {key[:8].hex()} is missing or damaged in {node.path}; use another "
-                    "node's data directory, or back up the rest with --skip-missing-values"
-                )
-            found.append(stored or b"")
-        return found
 
+def _manifest(node: StoppedNode) -> pb.BackupManifest:
     state = node.machine.state
-    manifest = pb.BackupManifest(
+    return pb.BackupManifest(
         cluster_id=node.cluster_id,
         node_id=node.node_id,
         revision=state.revision,
@@ -80,11 +85,27 @@ async def _parts(
         max_age_ms=0 if node.is_complete else None,
         version=version("coord-store"),
     )
+
+
+async def parts_of(
+    state: State,
+    manifest: pb.BackupManifest,
+    read: Callable[[Sequence[bytes]], list[bytes | None]],
+    history: Callable[[set[bytes]], Generator[bytes]] | None,
+) -> AsyncGenerator[pb.BackupPart]:
+    """Yield a backup of a state that does not change. `read` returns None for a lost value.
+    `history` takes the keys of the values that were saved, and yields the run history."""
+    saved: set[bytes] = set()
+
+    async def read_values(keys: Sequence[bytes]) -> list[bytes]:
+        saved.update(keys)
+        return [stored or b"" for stored in read(keys)]
+
     yield pb.BackupPart(manifest=manifest)
     with closing(StateCopy(state)) as copy:
         async for part in copy.parts(read_values):
             if part.digest and history:  # the digest ends the backup
-                with closing(history_items(node, saved)) as items:
+                with closing(history(saved)) as items:
                     for item in items:
                         yield pb.BackupPart(history=[item])
             yield part

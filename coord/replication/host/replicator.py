@@ -41,7 +41,7 @@ from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
 from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.values.port import ValueStore
-from coord.storage.wal import FileSystem, OsFileSystem, SnapshotStore
+from coord.storage.wal import Entry, FileSystem, OsFileSystem, SnapshotStore
 
 log = structlog.get_logger(__name__)
 
@@ -342,6 +342,17 @@ class PySyncObjReplicator:
         assert replica is not None
         wipe = replica.snapshots.wipe = Wipe(replica.context, with_log=with_log)
         return lambda: wipe.is_done
+
+    def applied_after(self, index: int, term: int, max_bytes: int) -> list[Entry] | None:
+        """Return the next applied entries after the one with this index and term, or None if the
+        log lacks that entry. Entries that are only on disk are loaded for a later call."""
+        replica = self._driver.active
+        if replica is None or replica.log.term_at(index) != term:
+            return None
+        count = replica.engine.applied_index - index
+        if count <= 0 or not replica.account.is_in_memory(index + 1):
+            return []
+        return replica.log.batch_from(index + 1, max_bytes)[:count]
 
     def status(self) -> ReplicaStatus:
         """See `Replicator.status`."""

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Protocol
 from coord.storage.backup.format import Read
 
 SUFFIX: Final = ".backup"
+PIECE_SUFFIX: Final = ".backuplog"
 
 
 class StoredFile(NamedTuple):
@@ -37,7 +38,7 @@ class Destination(Protocol):
         """Return the path or URL of a file."""
 
     def files(self) -> list[StoredFile]:
-        """Return the files whose names end with `SUFFIX`."""
+        """Return the files whose names end with `SUFFIX` or `PIECE_SUFFIX`."""
 
     def exists(self, name: str) -> bool: ...
 

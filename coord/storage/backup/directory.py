@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from coord.security.private_files import PRIVATE
-from coord.storage.backup.destination import SUFFIX, StoredFile
+from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, StoredFile
 from coord.storage.backup.errors import BackupError, BackupExistsError
 from coord.storage.backup.format import Read
 
@@ -37,7 +37,7 @@ class Directory:
         with _reporting("list", self._path), os.scandir(self._path) as entries:
             for entry in entries:
                 with suppress(FileNotFoundError):  # pruned meanwhile
-                    if entry.name.endswith(SUFFIX) and entry.is_file():
+                    if entry.name.endswith((SUFFIX, PIECE_SUFFIX)) and entry.is_file():
                         found.append(StoredFile(entry.name, entry.stat().st_size))
         return found
 

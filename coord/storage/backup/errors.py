@@ -12,6 +12,7 @@ class DamagedBackupError(BackupError):
 
     def __init__(self, name: str, cause: str) -> None:
         super().__init__(f"backup {name} is damaged: {cause}; use another copy or an older backup")
+        self.cause = cause
 
 
 class NewerBackupError(BackupError):

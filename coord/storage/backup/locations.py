@@ -14,6 +14,7 @@ from coord.storage.backup.directory import Directory
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader, Read, read_header
+from coord.storage.backup.manifest import LOG
 
 Location = str | os.PathLike[str]
 
@@ -44,7 +45,13 @@ def open_destination(location: Location) -> Destination:
 def open_backup(location: Location, key: BackupKey | None = None) -> Iterator[BackupReader]:
     """Open the backup file at a path or URL. Raises BackupError."""
     with _reading(location) as (read, name):
-        yield BackupReader(read, name, key)
+        reader = BackupReader(read, name, key)
+        if reader.manifest.source == LOG:
+            raise BackupError(
+                f"{name} is a piece of the log, not a backup; build a backup with "
+                "'coord backup create OUT --from DESTINATION'"
+            )
+        yield reader
 
 
 def is_encrypted(location: Location) -> bool:
@@ -53,18 +60,22 @@ def is_encrypted(location: Location) -> bool:
         return bool(read_header(read, name).key_id)
 
 
-@contextmanager
-def _reading(location: Location) -> Iterator[tuple[Read, str]]:
+def split_file(location: Location) -> tuple[str, str]:
+    """Return the destination and the name of the file at a path or URL. Raises BackupError."""
     text = os.fspath(location)
     if url := _URL.fullmatch(text):
         folder, _, name = url[2].rpartition("/")
         if not (folder and name):
             raise BackupError(f"{text} names no file; 'coord backup list' shows the backups there")
-        parent = f"{url[1]}://{folder}"
-    elif not text or "\0" in text:
+        return f"{url[1]}://{folder}", name
+    if not text or "\0" in text:
         raise BackupError(f"{text!a} is not a file name")
-    else:
-        path = Path(os.path.expanduser(text))
-        parent, name = str(path.parent), path.name
+    path = Path(os.path.expanduser(text))
+    return str(path.parent), path.name
+
+
+@contextmanager
+def _reading(location: Location) -> Iterator[tuple[Read, str]]:
+    parent, name = split_file(location)
     with closing(open_destination(parent)) as destination, destination.reading(name) as read:
         yield read, destination.path(name)

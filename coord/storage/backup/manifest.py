@@ -10,6 +10,7 @@ from coord.common.records import dataclass
 
 QUORUM: Final = "quorum"
 DIRECTORY: Final = "directory"
+LOG: Final = "log"  # the source of a piece of the log, which is no backup by itself
 
 _TYPES: Final = {"str": (str,), "int": (int,), "int | None": (int, type(None))}
 _MAX_NUMBER: Final = 1 << 64

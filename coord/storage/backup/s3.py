@@ -15,7 +15,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
-from coord.storage.backup.destination import SUFFIX, StoredFile
+from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, StoredFile
 from coord.storage.backup.errors import BackupError, BackupExistsError
 from coord.storage.backup.format import Read
 
@@ -56,7 +56,7 @@ class Bucket:
             return [
                 StoredFile(one["Key"].removeprefix(self._prefix), one["Size"])
                 for one in self._listed("list_objects_v2", "Contents")
-                if one["Key"].endswith(SUFFIX)
+                if one["Key"].endswith((SUFFIX, PIECE_SUFFIX))
             ]
 
     def exists(self, name: str) -> bool:

@@ -6,13 +6,24 @@ clusters and restored copies of this cluster can share the destination."""
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from typing import Final
 
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, DamagedBackupError
-from coord.storage.backup.format import BackupReader
+from coord.storage.backup.format import BackupReader, read_header
 from coord.storage.backup.manifest import Manifest
+from coord.storage.backup.pieces import pieces_among
 from coord.storage.backup.saving import file_name
+
+_SERIES: Final = re.compile(r"\d{8}T\d{6}Z-scheduled-([0-9a-f]+)(\.[\d-]+)?\.\w+$")
+
+
+def series_of(name: str) -> str:
+    """Return the ID of the series to which a backup or a piece of its log belongs, or ""."""
+    found = _SERIES.search(name)
+    return found[1] if found else ""
 
 
 class Series:
@@ -69,6 +80,28 @@ class Series:
         for name in pruned:
             self._destination.delete(name)
         return pruned
+
+    def prune_log(self, good: str, keep: int) -> None:
+        """Delete the pieces that precede the backups which `prune` has kept."""
+        names = sorted(file.name for file in self._destination.files())
+        pieces = [one for one in pieces_among(names) if self._names.fullmatch(one.chain)]
+        kept = [name for name in names if self._names.fullmatch(name) and name <= good][-keep:]
+        if not pieces or not kept:
+            return
+        with self._destination.reading(kept[0]) as read:
+            index = read_header(read, self._destination.path(kept[0])).manifest.applied_index
+        chain = max([one.chain for one in pieces if one.chain <= kept[0]], default="")
+
+        def is_obsolete(name: str) -> bool:
+            return any(
+                self._names.fullmatch(one.chain) and (one.chain, one.last) < (chain, index)
+                for one in pieces_among([name])
+            )
+
+        for name in filter(is_obsolete, names):
+            self._destination.delete(name)
+        with suppress(BackupError):  # the credentials may lack this permission
+            self._destination.discard_unfinished(is_obsolete)
 
     def _except_last_history(self, names: list[str], key: BackupKey | None) -> list[str]:
         rest = list(names)

@@ -10,6 +10,7 @@ from coord.client import Client
 from coord.node.config import load_config
 from coord.storage.backup.listing import list_backups
 from tests.support.backups import real_nodes, verified
+from tests.support.continuous_backups import BackedUpNodes
 from tests.support.fake_s3 import fake_s3
 from tests.support.pages import Page, Shell
 
@@ -39,7 +40,24 @@ async def test_the_commands_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     verified(stopped.path)
 
 
+@pytest.mark.slow
+async def test_a_past_moment_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    async with BackedUpNodes(tmp_path) as nodes, nodes.client() as client:
+        await nodes.serving()
+        shell = Shell(nodes.endpoints())
+        revisions = [await client.kv.put("k", "earlier")]
+        shell.variables |= {"DESTINATION": str(nodes.place), "TIME": str(await nodes.stored())}
+        assert "UTC; log saved every" in await shell.run("coord status")
+        revisions.append(await client.kv.put("k", "latest"))
+    await shell.run(PAGE.block("--until"))
+    rebuilt = [list_backups(folder).backups[0] for folder in ("earlier", "latest")]
+    assert [info.manifest.revision for info in rebuilt] == revisions
+
+
 def test_the_settings_are_valid(tmp_path: Path) -> None:
-    (tmp_path / "node.toml").write_text(PAGE.block("backup_keep"))
+    (tmp_path / "node.toml").write_text(
+        f"{PAGE.block('backup_keep')}\n{PAGE.block('log_interval')}"
+    )
     config = load_config({}, tmp_path / "node.toml")
     assert config.backup_key_file == tmp_path / "backup.key"

@@ -122,8 +122,11 @@ def backup_status(backend: Backend) -> cluster_pb2.BackupStatus:
         last_revision=last.revision,
         last_node_id=last.node_id,
         interval_ms=activity.interval_ms,
-        failed_unix_ms=activity.failed_unix_ms,
-        error=activity.error,
+        failed_unix_ms=activity.failure.unix_ms,
+        error=activity.failure.error,
+        log_interval_ms=activity.log_interval_ms,
+        restorable_from_unix_ms=activity.restorable_from_ms,
+        restorable_until_unix_ms=activity.restorable_until_ms,
     )
 
 
@@ -136,13 +139,17 @@ def cluster_backup_status(
     if not ranked:
         return status
     status.CopyFrom(ranked[-1].backup)
-    interval_ms = max(node.backup.interval_ms for node in ranked)
-    if interval_ms and not status.interval_ms:
-        status.interval_ms = interval_ms
-        if ranked[-1].member.id == leader:
-            status.failed_unix_ms = time.time_ns() // 1_000_000
-            status.error = (
-                f"only the leader takes scheduled backups, but {leader} has no "
-                "backup_destination; set it on every node"
-            )
+    for interval, setting in (
+        ("log_interval_ms", "backup_log_interval_ms"),
+        ("interval_ms", "backup_destination"),
+    ):
+        longest_ms = max(getattr(node.backup, interval) for node in ranked)
+        if longest_ms and not getattr(status, interval):
+            setattr(status, interval, longest_ms)
+            if ranked[-1].member.id == leader:
+                status.failed_unix_ms = time.time_ns() // 1_000_000
+                status.error = (
+                    f"only the leader takes scheduled backups, but {leader} has no {setting}; "
+                    "set it on every node"
+                )
     return status

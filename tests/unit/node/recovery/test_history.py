@@ -57,7 +57,7 @@ async def test_files_that_lag_get_the_runs_and_erasures_of_the_log(
         if way == "recover":
             assert not recovered(nodes).history_error
         else:
-            info = await back_up_directory(nodes.data(), tmp_path / "out", None, history=True)
+            info, _ = await back_up_directory(nodes.data(), tmp_path / "out", None, history=True)
             assert files_in(nodes.data()) == before
             shutil.rmtree(nodes.data())
             restore_file(info.path, None, node_in(nodes.file())[1])

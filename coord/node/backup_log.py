@@ -1,0 +1,305 @@
+"""Continuous backup: the leader copies committed log entries to the backups' destination.
+
+The destination is the only record of the progress. A new leader lists it, and continues after the
+last piece if its own log has that entry. Otherwise it asks the schedule for a full backup, with
+which a new chain begins (`coord.storage.backup.pieces`). The log never waits for any of this."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import field
+from threading import Thread
+from typing import Final, TypeVar
+
+import structlog
+
+from coord.common.records import dataclass
+from coord.core.backups.state import backups_of
+from coord.node.codec.envelope import decode_envelope
+from coord.node.config import ServerConfig
+from coord.node.rpc.services.context import Backend
+from coord.node.rpc.version import VERSION
+from coord.replication.engine.log import entry_size
+from coord.replication.entry_kinds import REGULAR
+from coord.replication.host.replicator import PySyncObjReplicator
+from coord.replication.port import ReplicationError
+from coord.storage.backup.destination import Destination
+from coord.storage.backup.encryption import BackupKey, read_key
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.listing import list_destination
+from coord.storage.backup.locations import open_destination
+from coord.storage.backup.manifest import LOG, Manifest
+from coord.storage.backup.periods import Period
+from coord.storage.backup.pieces import Piece, write_piece
+from coord.storage.wal import Entry
+
+T = TypeVar("T")
+
+LOG_BACKUP_LEVEL: Final = 13
+_POLL_S: Final = 0.1
+_PIECE_BYTES: Final = 8 * 1024 * 1024  # this much is stored without waiting for the interval
+_MAX_PENDING_BYTES: Final = 32 * 1024 * 1024
+_MAX_RETRY_S: Final = 10.0
+_SLOW_S: Final = 20.0
+_LAST_PIECE_S: Final = 2.0  # by which a slow destination can delay a shutdown
+_LEVEL_TOO_LOW: Final = "the cluster's upgrade is not complete; run 'coord cluster level raise'"
+
+log = structlog.get_logger("coord.backup")
+
+
+@dataclass(slots=True)
+class _Chain:
+    """The chain that this node extends. `end` is its last stored piece, or an empty one at its
+    start. The `pending` entries follow it, and stay here if the log drops them. `oldest_backup` is
+    empty until the destination has been listed."""
+
+    end: Piece
+    key: BackupKey | None
+    oldest_backup: str = ""
+    pending: list[Entry] = field(default_factory=list)
+    pending_bytes: int = 0
+    is_cut_off: bool = False  # the log lacks what follows `pending`
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """The index and term of the last entry that is stored or pending."""
+        return self.pending[-1][1:] if self.pending else (self.end.last, self.end.term)
+
+
+class LogBackup:
+    """The continuous backup of one node. The schedule takes a full backup while `needs_backup` is
+    set, and reports each one with `backup_began` and `backup_stored`."""
+
+    def __init__(
+        self, config: ServerConfig, backend: Backend, replicator: PySyncObjReplicator
+    ) -> None:
+        self.needs_backup = False
+        self._config = config
+        self._backend = backend
+        self._replicator = replicator
+        self._activity = backend.backups
+        self._activity.log_interval_ms = config.backup_log_interval_ms
+        self._destination: Destination | None = None
+        self._chain: _Chain | None = None
+        self._due = 0.0
+        self._has_failed = False
+        # Compaction and wipes follow a snapshot.
+        backend.state_machine.on_snapshot(lambda: self._collect(self._chain))
+
+    def backup_began(self, name: str, index: int, key: BackupKey | None) -> None:
+        """Begin a chain at a backup of the current state, if one is needed."""
+        backend = self._backend
+        is_first = not backups_of(backend.state).slot_unix_ms
+        if (self.needs_backup or is_first) and backend.state.level >= LOG_BACKUP_LEVEL:
+            start = Piece(name, index, index, backend.leadership.term, backend.state.wall_ms)
+            self._chain, self.needs_backup, self._due = _Chain(start, key), True, 0.0
+
+    def backup_stored(self) -> None:
+        """Store the entries up to the new backup, and then list the destination again."""
+        self.needs_backup, self._due = False, 0.0
+        if self._chain is not None:
+            self._chain.oldest_backup = ""
+
+    async def run(self) -> None:
+        """Store the log whenever this node leads, until cancelled."""
+        leadership = self._backend.leadership
+        try:
+            while True:
+                if leadership.is_leader:
+                    await self._lead()
+                    await self._finish()
+                else:
+                    await leadership.wait_for_change(_MAX_RETRY_S)
+        finally:
+            await self._finish()
+            if self._destination is not None:
+                self._destination.close()
+
+    async def _lead(self) -> None:
+        backend, leadership = self._backend, self._backend.leadership
+        term, self._due = leadership.term, 0.0
+        while leadership.is_leader and leadership.term == term:
+            self._collect(self._chain)
+            if backend.state.level < LOG_BACKUP_LEVEL:
+                if backend.state.level:  # a new cluster raises its level in a moment
+                    self._report(_LEVEL_TOO_LOW)
+            elif self._is_due():
+                await self._step()
+            await leadership.wait_for_change(_POLL_S)
+
+    async def _finish(self) -> None:
+        """Store a last piece. After a shutdown or the loss of the others, no successor will."""
+        if self._chain is not None:
+            with suppress(Exception):
+                async with asyncio.timeout(_LAST_PIECE_S):
+                    await self._store(self._chain, 0)
+        self._begin_again("")
+        self.needs_backup = False
+
+    def _is_due(self) -> bool:
+        state, chain = self._backend.state, self._chain
+        if chain is None and (state.ctx.on_hold or not backups_of(state).slot_unix_ms):
+            return False  # the first scheduled backup will begin a chain
+        is_full = chain is not None and chain.pending_bytes >= _PIECE_BYTES
+        return asyncio.get_running_loop().time() >= self._due or (is_full and not self._has_failed)
+
+    async def _step(self) -> None:
+        now = asyncio.get_running_loop().time
+        self._due = now() + self._config.backup_log_interval_ms / 1000
+        self._has_failed = True
+        try:
+            await self._extend()
+            self._has_failed = False
+        except BackupError as error:
+            self._report(str(error))
+        except Exception as error:  # this job must outlive a bug in a library
+            log.exception("backup.crashed")
+            self._report(f"unexpected {type(error).__name__}; see the leader's log")
+        if self._has_failed:
+            self._due = min(self._due, now() + _MAX_RETRY_S)
+
+    async def _extend(self) -> None:
+        """Store a piece, and check that it can be restored."""
+        key_file = self._config.backup_key_file
+        key = None if key_file is None else await self._in_thread(lambda _: read_key(key_file))
+        if self._chain is None and not self.needs_backup:
+            await self._find_chain(key)
+        if (chain := self._chain) is None:
+            return
+        await self._store(chain, await self._confirmed_time())
+        if self.needs_backup or chain is not self._chain:
+            return
+        if chain.is_cut_off and not chain.pending:
+            self._begin_again(f"the log no longer has the entries after index {chain.end.last}")
+        elif key != chain.key:
+            self._begin_again("")
+        elif not (name := chain.oldest_backup) or not await self._in_thread(
+            lambda place: place.exists(name)
+        ):
+            await self._find_chain(key)
+        if chain is self._chain:
+            self._activity.restorable_until_ms = chain.end.until_ms
+            self._report("")
+
+    async def _find_chain(self, key: BackupKey | None) -> None:
+        """List the destination, and continue its last period if that can be restored."""
+        series = backups_of(self._backend.state).series
+        periods = await self._in_thread(lambda place: _logged_periods(place, series))
+        if not periods:
+            self._begin_again("")
+            return
+        end, backups = periods[-1].pieces[-1], periods[-1].backups
+        chain = self._chain or _Chain(end, key)
+        if not backups or end.chain != chain.end.chain:
+            self._begin_again("the destination lacks a backup or a piece of the log")
+        elif any(info.key_id != (key.id if key else "") for info in backups.values()):
+            self._begin_again("")
+        else:
+            self._chain, chain.oldest_backup = chain, min(backups)
+            self._activity.restorable_from_ms = periods[-1].from_ms
+            self._activity.restorable_until_ms = periods[-1].until_ms
+
+    def _begin_again(self, fault: str) -> None:
+        self._chain, self.needs_backup = None, True
+        self._activity.restorable_from_ms = self._activity.restorable_until_ms = 0
+        self._report(fault and f"{fault}; it resumes after a new full backup")
+
+    def _collect(self, chain: _Chain | None) -> None:
+        """Add newly applied entries to the pending ones, as far as they fit."""
+        while chain is not None and (space := _MAX_PENDING_BYTES - chain.pending_bytes) > 0:
+            entries = self._replicator.applied_after(*chain.position, space)
+            chain.is_cut_off = entries is None
+            if not entries:
+                return
+            chain.pending += entries
+            chain.pending_bytes += _size(entries)
+
+    async def _confirmed_time(self) -> int:
+        """Return a time at which nothing was acknowledged that this node has not applied, or 0."""
+        now_ms = self._backend.clock.wall_ms()
+        try:
+            await self._replicator.read_barrier()
+        except ReplicationError:
+            return 0
+        return now_ms
+
+    async def _store(self, chain: _Chain, confirmed_ms: int) -> None:
+        self._collect(chain)
+        taken, (index, term) = list(chain.pending), chain.position
+        is_current = index == self._replicator.status().applied_index and not chain.is_cut_off
+        manifest = self._manifest(index if is_current else 0)
+        until_ms = max(chain.end.until_ms, confirmed_ms if is_current else 0, _last_time(taken))
+        if not taken and not (is_current and confirmed_ms):
+            return
+        piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms)
+        entries = ((at, command[1:]) for command, at, _ in taken if command.startswith(REGULAR))
+        await self._in_thread(lambda place: write_piece(place, piece, manifest, entries, chain.key))
+        chain.end = piece
+        del chain.pending[: len(taken)]
+        chain.pending_bytes -= _size(taken)
+
+    def _manifest(self, index: int) -> Manifest:
+        backend, state = self._backend, self._backend.state
+        return Manifest(
+            cluster_id=backend.cluster_id,
+            node_id=backend.node_id,
+            revision=state.revision,
+            level=state.level,
+            applied_index=index,
+            created_unix_ms=backend.clock.wall_ms(),
+            state_unix_ms=state.wall_ms,
+            source=LOG,
+            max_age_ms=None,
+            version=VERSION,
+        )
+
+    async def _in_thread(self, job: Callable[[Destination], T]) -> T:
+        """Run a job in a daemon thread, so that a hung mount cannot keep the node from exiting."""
+        outcome: Future[T] = Future()
+        outcome.set_running_or_notify_cancel()
+
+        def work() -> None:
+            try:
+                if self._destination is None:
+                    self._destination = open_destination(self._config.backup_destination)
+                outcome.set_result(job(self._destination))
+            except Exception as error:
+                outcome.set_exception(error)
+
+        Thread(target=work, name="coord-backup-log", daemon=True).start()
+        slow = f"the destination has not responded for {_SLOW_S:g} s"
+        alarm = asyncio.get_running_loop().call_later(_SLOW_S, self._report, slow)
+        try:
+            return await asyncio.wrap_future(outcome)
+        finally:
+            alarm.cancel()
+
+    def _report(self, why: str) -> None:
+        self._activity.log_failure.set(
+            why and f"continuous backup: {why}", self._backend.clock.wall_ms()
+        )
+
+
+def _logged_periods(place: Destination, series: str) -> list[Period]:
+    try:
+        periods = list_destination(place, series).periods.get(series, [])
+    except BackupError as error:
+        if isinstance(error.__cause__, FileNotFoundError):  # a new directory
+            return []
+        raise
+    return [one for one in periods if one.pieces]
+
+
+def _size(entries: list[Entry]) -> int:
+    return sum([entry_size(command) for command, _, _ in entries])
+
+
+def _last_time(entries: list[Entry]) -> int:
+    """Return the Unix time of the last entry that has one, or 0."""
+    for command, _, _ in reversed(entries):
+        if command.startswith(REGULAR):
+            return decode_envelope(command[1:]).wall_ms
+    return 0

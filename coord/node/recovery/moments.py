@@ -1,0 +1,144 @@
+"""Chooses the backup and the log from which a past moment is rebuilt."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from typing import Final, NamedTuple
+
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.listing import Listing
+from coord.storage.backup.manifest import Manifest
+from coord.storage.backup.periods import Period
+
+NO_LIMIT: Final = 1 << 64
+_RESTORED_REVISIONS: Final = 10**15  # a restore moves the revision to the time in microseconds
+
+
+def iso_time(unix_ms: int) -> str:
+    """Return a time in the form that `--until` accepts, without rounding."""
+    try:
+        moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms)
+    except OverflowError:
+        return str(unix_ms)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+class Moment(NamedTuple):
+    """Where a replay stops. At most one limit is set, and none means the latest state."""
+
+    until_ms: int = NO_LIMIT
+    before_revision: int = NO_LIMIT
+    before_index: int = NO_LIMIT
+
+    def includes(self, manifest: Manifest) -> bool:
+        """Return whether a backup has nothing from after this moment."""
+        return (
+            manifest.state_unix_ms <= self.until_ms
+            and manifest.revision < self.before_revision
+            and manifest.applied_index < self.before_index
+        )
+
+    def __str__(self) -> str:
+        if self.until_ms != NO_LIMIT:
+            return f"the state at {iso_time(self.until_ms)}"
+        if self.before_revision != NO_LIMIT:
+            return f"the state before revision {self.before_revision}"
+        if self.before_index != NO_LIMIT:
+            return f"the state before entry {self.before_index}"
+        return "the latest state"
+
+
+class Route(NamedTuple):
+    """The way to a moment: the last `period` that begins before it, and the names of its `backups`
+    that precede the moment, newest first. `later` are the periods after the next gap."""
+
+    period: Period
+    backups: list[str]
+    later: list[Period]
+
+    @property
+    def manifest(self) -> Manifest:
+        return self.period.backups[self.backups[0]].manifest
+
+    @property
+    def last(self) -> Period:
+        return self.later[-1] if self.later else self.period
+
+    def unreachable(self, moment: Moment, cause: str = "", reached_ms: int = 0) -> BackupError:
+        """Return the error for a replay that ends early, by default at the end of the period."""
+        resumed = [one.from_ms for one in self.later if one.backups]
+        if not cause and not self.later:
+            cause = "it is past the end of the backups"
+        elif not cause:
+            until = f" until {iso_time(resumed[0])}" if resumed else ""
+            cause = f"the stored log has a gap{until}"
+        last = iso_time(reached_ms or self.period.until_ms)
+        return BackupError(
+            f"cannot restore {moment}: {cause}. Before that, the last moment that can be restored "
+            f"is {last}; pass --until {last}"
+        )
+
+
+def find_route(listing: Listing, moment: Moment, source: str, first: str = "") -> Route:
+    """Return the route to a moment, optionally from the backup named `first`. `source` is for
+    messages. Raises BackupError."""
+    found = (_route_in(periods, moment, first) for periods in listing.periods.values())
+    routes = sorted(filter(None, found), key=lambda route: route.manifest.created_unix_ms)
+    if not routes:
+        raise _nothing_before(listing, moment, source, first)
+    if not _succeeds(routes[-1], routes[:-1]):
+        choices = [
+            f"  {one.period.backups[one.backups[0]].path} (cluster {one.manifest.cluster_id}, "
+            f"revision {one.manifest.revision}, restorable until {iso_time(one.period.until_ms)})"
+            for one in routes
+        ]
+        advice = "pass one of these files to --from, and the log after it is applied too:"
+        raise BackupError(
+            "\n".join([f"{source} has the backups of several clusters; {advice}", *choices])
+        )
+    return routes[-1]
+
+
+def _route_in(periods: list[Period], moment: Moment, first: str) -> Route | None:
+    for at, period in reversed(list(enumerate(periods))):
+        names = [
+            name
+            for name, info in reversed(period.backups.items())
+            if moment.includes(info.manifest) and first in ("", name)
+        ]
+        if names:
+            return Route(period, names, periods[at + 1 :])
+    return None
+
+
+def _succeeds(route: Route, others: Iterable[Route]) -> bool:
+    """Return whether a cluster was restored after the others had stopped. Being newer is not
+    enough: nodes that restart without their disks found an empty cluster of the same name."""
+    return all(
+        route.manifest.revision >= _RESTORED_REVISIONS
+        and route.manifest.cluster_id == other.manifest.cluster_id
+        and route.period.from_ms > other.last.until_ms
+        for other in others
+    )
+
+
+def _nothing_before(listing: Listing, moment: Moment, source: str, first: str) -> BackupError:
+    manifests = [
+        info.manifest
+        for periods in listing.periods.values()
+        for period in periods
+        for name, info in period.backups.items()
+        if first in ("", name)
+    ]
+    if not manifests:
+        return BackupError(
+            f"found no complete scheduled backup at {source}; pass the cluster's "
+            "backup_destination to --from, or restore another backup with 'coord backup restore'"
+        )
+    oldest = min(manifests, key=lambda one: one.created_unix_ms)
+    return BackupError(
+        f"cannot restore {moment}: the first moment that can be restored from {source} is "
+        f"{iso_time(oldest.created_unix_ms)}, at revision {oldest.revision} and entry "
+        f"{oldest.applied_index}; choose a later moment"
+    )

@@ -1,0 +1,213 @@
+"""Rebuilds a past state from a scheduled backup and the log after it, and saves it as a backup."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import tempfile
+from collections.abc import Callable
+from contextlib import aclosing, closing
+from importlib.metadata import version
+from pathlib import Path
+
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node.codec.envelope import to_batch
+from coord.node.history.copier import COPY_LEVEL
+from coord.node.history.store import ERRORS
+from coord.node.recovery.moments import NO_LIMIT, Moment, Route, find_route, iso_time
+from coord.node.recovery.offline_backup import parts_of
+from coord.node.recovery.replay import Replay
+from coord.node.runtime.failed_entry import describe_failed_entry
+from coord.pb import backup_pb2 as pb
+from coord.storage.backup.destination import SUFFIX, Destination
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.errors import BackupError, DamagedBackupError
+from coord.storage.backup.format import BackupReader
+from coord.storage.backup.listing import Listing, list_destination
+from coord.storage.backup.locations import Location, open_destination, split_file
+from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest
+from coord.storage.backup.pieces import LogEntry, Piece, read_piece
+from coord.storage.backup.saving import save
+from coord.storage.backup.series import series_of
+from coord.storage.wal import StorageError
+
+Progress = Callable[[int, str, int], None]
+"""Takes the work that is done, a description of the current step, and the total work."""
+
+
+async def roll_forward(
+    source: str,
+    location: Location,
+    key: BackupKey | None,
+    moment: Moment,
+    progress: Progress,
+    warn: Callable[[str], None],
+) -> tuple[BackupInfo, int]:
+    """Write a backup whose `created_unix_ms` is the moment that was reached. Return it, and the
+    number of later entries. `source` is a destination, or the scheduled backup to start from.
+    Blocks the event loop for long stretches. Raises BackupError."""
+    folder, first = split_file(source) if source.endswith(SUFFIX) else (source, "")
+    with closing(open_destination(folder)) as place, closing(open_destination(location)) as out:
+        listing = list_destination(place, series_of(first))
+        for path, problem in listing.problems.items():
+            if series_of(path):
+                warn(problem)
+        route = find_route(listing, moment, source, first)
+        is_after_end = route.period.until_ms < moment.until_ms < NO_LIMIT
+        if is_after_end or (moment == Moment() and route.later):
+            raise route.unreachable(moment)
+        out.upload(route.backups[0]).abort()  # a wrong path must fail before the long part
+        for name in route.backups:
+            try:
+                info = await _RollForward(place, key, route, name, moment, progress).save(out)
+            except DamagedBackupError as error:
+                warn(str(error))
+            else:
+                return info, max(0, route.last.last_index - info.manifest.applied_index)
+        raise _no_intact_backup(listing, route, moment)
+
+
+def _no_intact_backup(listing: Listing, route: Route, moment: Moment) -> BackupError:
+    periods = listing.periods[series_of(route.backups[0])]
+    cause = "the backup that it needs is damaged"
+    if earlier := [one for one in periods[: periods.index(route.period)] if one.backups]:
+        return route.unreachable(moment, cause, earlier[-1].until_ms)
+    return BackupError(f"cannot restore {moment}: {cause}; use another copy or another backup")
+
+
+class _RollForward:
+    """The replay from the backup `name`. Raises DamagedBackupError only if that file is damaged."""
+
+    def __init__(
+        self,
+        place: Destination,
+        key: BackupKey | None,
+        route: Route,
+        name: str,
+        moment: Moment,
+        progress: Progress,
+    ) -> None:
+        self._place = place
+        self._key = key
+        self._route = route
+        self._name = name
+        self._base = route.period.backups[name].manifest
+        self._moment = moment
+        self._progress = progress
+        self._before_index = moment.before_index
+        self._index = 0  # of the last entry that was applied or skipped
+        self._reached_ms = 0  # the end of the last piece that was applied whole
+
+    async def save(self, out: Destination) -> BackupInfo:
+        """An entry's revisions are only known once it is applied, and that cannot be undone. So
+        with `before_revision`, a first pass finds the index at which the second one stops."""
+        try:
+            while (info := await self._pass(out)) is None:
+                self._before_index = self._index
+                gc.collect()  # the first state
+        except (StorageError, *ERRORS) as error:
+            raise BackupError(
+                f"cannot use the temporary directory {tempfile.gettempdir()}: {error}; free up "
+                "space there, or set TMPDIR"
+            ) from error
+        return info
+
+    async def _pass(self, out: Destination) -> BackupInfo | None:
+        with (
+            tempfile.TemporaryDirectory(prefix="coord-replay-") as scratch,
+            closing(Replay(Path(scratch))) as replay,
+        ):
+            self._progress(0, f"loading {self._name}", 1)
+            with self._place.reading(self._name) as read:
+                replay.load(BackupReader(read, self._place.path(self._name), self._key))
+            await self._apply_log(replay)
+            state = replay.machine.state
+            if state.revision >= self._moment.before_revision:
+                return None
+            self._progress(0, "writing the backup", 1)
+            replay.flush()
+            history = replay.history_items if state.level >= COPY_LEVEL else None
+            parts = parts_of(state, self._manifest(replay), replay.read_values, history)
+            async with aclosing(parts):
+                return await save(parts, out, self._key)
+
+    async def _apply_log(self, replay: Replay) -> None:
+        moment, first = self._moment, self._base.applied_index
+        self._index, self._reached_ms = first, self._base.created_unix_ms
+        pieces = [one for one in self._route.period.pieces if one.last >= first]
+        cause = ""
+        for piece in pieces:
+            total = min(pieces[-1].last, self._before_index) - first
+            step = f"applying the log at {iso_time(self._reached_ms)}"
+            self._progress(self._index - first, step, total)
+            await asyncio.sleep(0)  # lets Ctrl-C through
+            try:
+                manifest, entries = read_piece(self._place, piece, self._key)
+            except DamagedBackupError as error:
+                cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
+                break
+            if manifest.level > HIGHEST_LEVEL:
+                cause = f"the log continues with the newer rules of coord {manifest.version}"
+                break
+            if not self._apply_entries(replay, entries):
+                return
+            self._finish_piece(replay, piece, manifest)
+        is_reached = self._reached_ms >= moment.until_ms or self._index + 1 >= self._before_index
+        if not is_reached and (cause or moment != Moment()):
+            raise self._route.unreachable(moment, cause, self._reached_ms)
+
+    def _apply_entries(self, replay: Replay, entries: list[LogEntry]) -> bool:
+        """Return False once the moment is reached, or its revision has been passed."""
+        for index, data in entries:
+            if index <= self._index:
+                continue
+            if index >= self._before_index:
+                return False
+            try:
+                batch = to_batch(data)
+                if batch.wall_ms > self._moment.until_ms:
+                    return False
+                replay.apply(batch)
+            except MemoryError:
+                raise
+            except Exception as error:
+                failed = describe_failed_entry(index, data, error)
+                raise BackupError(
+                    f"{failed.summary}; use the version of coord that the cluster ran, or pass "
+                    f"--before-index {index}\n{failed.frames}"
+                ) from None
+            self._index = index
+            if replay.machine.revision >= self._moment.before_revision:
+                return False
+            if replay.is_full:
+                replay.flush()
+        return True
+
+    def _finish_piece(self, replay: Replay, piece: Piece, manifest: Manifest) -> None:
+        revision = replay.machine.revision
+        if manifest.applied_index == piece.last and manifest.revision != revision:
+            cause = (
+                f"the log up to entry {piece.last} leads to revision {revision} here, but led to "
+                f"{manifest.revision} in the cluster, which ran coord {manifest.version}"
+            )
+            raise self._route.unreachable(self._moment, cause, self._reached_ms)
+        self._index = min(piece.last, self._before_index - 1)
+        self._reached_ms = max(self._reached_ms, piece.until_ms)
+        replay.flush()
+
+    def _manifest(self, replay: Replay) -> pb.BackupManifest:
+        """Only committed entries were applied, so this equals a backup taken at that time."""
+        state, until_ms = replay.machine.state, self._moment.until_ms
+        reached_ms = max(self._reached_ms, state.wall_ms)
+        return pb.BackupManifest(
+            cluster_id=self._base.cluster_id,
+            node_id=self._base.node_id,
+            revision=state.revision,
+            level=state.level,
+            applied_index=self._index,
+            created_unix_ms=reached_ms if until_ms == NO_LIMIT else until_ms,
+            state_unix_ms=state.wall_ms,
+            source=QUORUM,
+            max_age_ms=0,
+            version=version("coord-store"),
+        )

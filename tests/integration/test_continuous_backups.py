@@ -1,0 +1,244 @@
+"""What the leader stores through failovers, wipes and faults of the destination."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+
+import pytest
+
+from coord.cli.cluster.restore import node_in
+from coord.node import backup_log, backup_schedule
+from coord.node.config import ConfigError, load_config
+from coord.node.recovery.backups import restore_file
+from coord.node.recovery.moments import iso_time
+from coord.node.recovery.stopped import open_stopped
+from coord.storage.backup.encryption import create_key
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.locations import open_backup
+from tests.support.backups import verified
+from tests.support.continuous_backups import BackedUpNodes
+from tests.support.fake_s3 import fake_s3
+from tests.support.history import finish, ids
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.slow
+SHORT_LOG = {"snapshot_bytes": 65_536, "keep_entries": 1}
+
+
+async def assert_nothing_is_lost(nodes, key=None, source=None):
+    """Stop a single node, and compare its directory with what the destination gives."""
+    await nodes.stop()
+    info = await nodes.rebuilt(key, source)
+    with open_stopped(nodes.data()) as node:
+        assert verified(info.path, key).digest == node.machine.digest()
+    return info
+
+
+async def restore(nodes, info):
+    nodes.lose_disk("n1")
+    restore_file(info.path, None, node_in(nodes.file())[1])
+    await nodes.serving()
+
+
+async def compact(nodes, client):
+    status = nodes.nodes["n1"].server.replicator.status
+    index = status().applied_index + 10
+    while status().first_log_index <= index:
+        await client.kv.put("large", os.urandom(30_000))
+
+
+async def test_failovers_leave_no_gap(tmp_path):
+    async with BackedUpNodes(tmp_path, 3) as nodes, nodes.client() as client:
+        await nodes.serving()
+        await nodes.stored()
+        for crashes in (True, False, True):
+            revision = await client.kv.put("k", os.urandom(5_000))
+            leader = nodes.leader
+            if crashes:
+                nodes.nodes[leader].server.replicator.fail(OSError("crash"))
+            await nodes.stop(leader)
+            await nodes.serving(leader)
+            now_ms = await nodes.stored()
+        (period,) = nodes.periods()
+        assert len(period.backups) == 1
+        assert len({piece.term for piece in period.pieces}) >= 4
+        status = (await client.cluster.status()).backup
+        assert (status.restorable_from_unix_ms, status.error) == (period.from_ms, "")
+        assert status.restorable_until_unix_ms > now_ms
+        assert (await nodes.rebuilt()).manifest.revision >= revision
+
+
+async def test_compaction_a_wipe_and_a_shutdown_within_one_interval_lose_nothing(tmp_path):
+    async with BackedUpNodes(tmp_path, backup_log_interval_ms=3_600_000, **SHORT_LOG) as nodes:
+        await nodes.serving()
+        await eventually(lambda: nodes.activity.restorable_until_ms)
+        async with nodes.client() as client:
+            await compact(nodes, client)
+            await client.kv.put("before", "the wipe")
+            await eventually(nodes.nodes["n1"].server.replicator.wipe(True))
+            await client.kv.put("after", "the wipe")
+        await assert_nothing_is_lost(nodes)
+        assert len(nodes.periods()) == 1
+
+
+@pytest.mark.parametrize("fault", ["fails", "hangs"])
+async def test_a_bad_destination_delays_nothing_and_is_reported(tmp_path, monkeypatch, fault):
+    works, write = threading.Event(), backup_log.write_piece
+
+    def faulty(*arguments):
+        if not works.wait(60 if fault == "hangs" else 0):
+            raise BackupError("no space left")
+        write(*arguments)
+
+    monkeypatch.setattr(backup_log, "_SLOW_S", 0.3)
+    monkeypatch.setattr(backup_log, "_MAX_PENDING_BYTES", 50_000)
+    async with BackedUpNodes(tmp_path, **SHORT_LOG) as nodes:
+        await nodes.serving()
+        before_ms = await nodes.stored()
+        monkeypatch.setattr(backup_log, "write_piece", faulty)
+        async with nodes.client() as client:
+            await compact(nodes, client)
+            in_gap = await client.kv.put("k", "v")
+            await eventually(nodes.nodes["n1"].server.replicator.wipe(True))
+            await eventually(lambda: nodes.activity.alarms)
+            status = await client.cluster.status()
+            assert status.members[0].alarms == ("BACKUP_FAILED",)
+            assert {"fails": "no space", "hangs": "not responded"}[fault] in status.backup.error
+            works.set()
+            await nodes.stored()
+            assert not nodes.activity.alarms
+        await assert_nothing_is_lost(nodes)
+        first, second = nodes.periods()
+        await nodes.rebuilt(until_ms=before_ms)
+        gap = f"gap until {iso_time(second.from_ms)}.* --until {iso_time(first.until_ms)}"
+        with pytest.raises(BackupError, match=gap):
+            await nodes.rebuilt(before_revision=in_gap)
+
+
+@pytest.mark.parametrize("keep", [1, 2])
+async def test_pieces_are_pruned_with_their_backup(tmp_path, keep):
+    async with BackedUpNodes(tmp_path, backup_interval_ms=1_000, backup_keep=keep) as nodes:
+        await nodes.serving()
+        await nodes.stored()
+        first, from_ms = min(nodes.place.glob("*.backuplog")), nodes.activity.restorable_from_ms
+        foreign = first.with_name(first.name.replace("scheduled-", "scheduled-0"))
+        partial = first.with_name(f".{first.name}.0123abcd.partial")
+        for copy in (foreign, partial):
+            shutil.copy(first, copy)
+        await eventually(lambda: not first.exists() and not partial.exists())
+        await eventually(lambda: nodes.activity.restorable_from_ms > from_ms)
+        foreign.unlink()
+        await assert_nothing_is_lost(nodes)
+
+
+async def test_deleted_files_and_a_new_key_begin_a_new_chain(tmp_path, monkeypatch):
+    monkeypatch.setattr(backup_schedule, "_FIRST_RETRY_MS", 0)
+    old, new = create_key(tmp_path / "key"), create_key(tmp_path / "new")
+    async with BackedUpNodes(tmp_path, backup_key_file=str(tmp_path / "key")) as nodes:
+        await nodes.serving()
+        await nodes.stored()
+        nodes.place.rename(tmp_path / "gone")
+        now_ms = await nodes.stored()
+        (tmp_path / "new").replace(tmp_path / "key")
+        await eventually(lambda: nodes.activity.restorable_from_ms > now_ms)
+        async with nodes.client() as client:
+            await client.kv.put("k", secret := os.urandom(100))
+        await assert_nothing_is_lost(nodes, new)
+        verified((await nodes.rebuilt(old, until_ms=now_ms)).path, old)
+        assert not any(secret in file.read_bytes() for file in nodes.place.iterdir())
+
+
+async def test_a_cluster_that_returns_from_a_volume_snapshot_begins_a_new_chain(tmp_path):
+    async with BackedUpNodes(tmp_path) as nodes:
+        for life in ("shared", "abandoned", "current"):
+            await nodes.serving()
+            await nodes.stored()
+            async with nodes.client() as client:
+                for number in range(20):
+                    await client.kv.put(f"{life}/{number}", "")
+            await assert_nothing_is_lost(nodes)
+            if life == "shared":
+                shutil.copytree(nodes.data(), tmp_path / "volume")
+            elif life == "abandoned":
+                nodes.lose_disk("n1")
+                (tmp_path / "volume").rename(nodes.data())
+        assert len(nodes.periods()) == 2
+
+
+async def test_a_restored_cluster_succeeds_the_original_but_an_empty_one_does_not(tmp_path):
+    async with BackedUpNodes(tmp_path) as nodes:
+        await nodes.serving()
+        await nodes.stored()
+        original = await assert_nothing_is_lost(nodes)
+        await restore(nodes, original)
+        async with nodes.client() as client:
+            await client.cluster.resume()
+        await nodes.stored()
+        restored = await assert_nothing_is_lost(nodes)
+        again = await nodes.rebuilt(until_ms=original.manifest.created_unix_ms)
+        assert verified(again.path) == verified(original.path)
+
+        nodes.lose_disk("n1")
+        await nodes.serving()
+        await nodes.stored()
+        with pytest.raises(BackupError, match="several clusters") as raised:
+            await nodes.rebuilt()
+        chosen = await nodes.rebuilt(source=str(raised.value).splitlines()[2].split()[0])
+        assert verified(chosen.path) == verified(restored.path)
+
+
+async def test_the_history_has_the_runs_of_the_backup_and_the_log_except_erased_ones(tmp_path):
+    payloads, runs = [os.urandom(5_000) for _ in range(4)], []
+    async with BackedUpNodes(tmp_path) as nodes:
+        await nodes.serving()
+        await nodes.stored()
+        async with nodes.client() as client:
+            for number, payload in enumerate(payloads):
+                runs.append(await finish(client, payload=payload, retention_ms=1))
+                await eventually(lambda: not nodes.nodes["n1"].server.backend.state.tasks)
+                if number == 1:
+                    nodes.place.rename(tmp_path / "gone")  # forces a full backup
+                    await nodes.stored()
+            for run in runs[::2]:
+                await client.history.erase(run)
+        info = await assert_nothing_is_lost(nodes)
+        with open_backup(info.path) as reader:
+            content = b"".join(reader.history())
+        assert [payload in content for payload in payloads] == [False, True] * 2
+        await restore(nodes, info)
+        async with nodes.client() as client:
+            assert await ids(client) == runs[1::2]
+            assert [(await client.history.get(run)).input for run in runs[1::2]] == payloads[1::2]
+            assert not (await client.history.status()).gaps
+
+
+async def test_s3_as_the_destination(tmp_path, monkeypatch):
+    with fake_s3(monkeypatch):
+        async with BackedUpNodes(tmp_path, backup_destination="s3://bucket/prod") as nodes:
+            await nodes.serving()
+            await nodes.stored()
+            async with nodes.client() as client:
+                await client.kv.put("k", "v")
+            await assert_nothing_is_lost(nodes, source="s3://bucket/prod")
+
+
+async def test_no_piece_is_written_until_the_upgrade_is_complete(tmp_path, monkeypatch):
+    async with BackedUpNodes(tmp_path) as nodes:
+        with monkeypatch.context() as patch:
+            patch.setattr(backup_log, "LOG_BACKUP_LEVEL", 1_000)
+            await nodes.serving()
+            await eventually(lambda: "cluster level raise" in nodes.activity.failure.error)
+            await eventually(lambda: list(nodes.place.glob("*.backup")))
+            assert not list(nodes.place.glob("*.backuplog"))
+        await nodes.stored()
+        await assert_nothing_is_lost(nodes)
+
+
+@pytest.mark.parametrize(
+    "more", [{"data_dir": "d"}, {"in_memory": True, "backup_destination": "b"}]
+)
+def test_the_interval_needs_a_destination_and_a_log(more):
+    with pytest.raises(ConfigError, match="backup_log_interval_ms: needs backup_destination"):
+        load_config({"backup_log_interval_ms": 10_000, **more})
