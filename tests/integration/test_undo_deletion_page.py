@@ -13,7 +13,7 @@ from coord.client.sync import Client
 from coord.localcluster import LocalCluster
 from coord.localcluster.ports import free_base_port
 from coord.security.credentials import load_credentials
-from tests.support.undo_deletion import UndoDeletion
+from tests.support.undo_deletion import UndoDeletion, wait_for_backup
 
 pytestmark = pytest.mark.slow
 
@@ -34,12 +34,18 @@ WAITING = [
 
 @pytest.fixture
 def operator(tmp_path: Path) -> Iterator[UndoDeletion]:
-    cluster = LocalCluster(tmp_path / "production", 1, free_base_port(1), secure=True)
+    backups = str(tmp_path / "backups")
+    settings: dict[str, str | int] = {
+        "backup_destination": backups,
+        "backup_log_interval_ms": 1_000,
+    }
+    cluster = LocalCluster(tmp_path / "live", 1, free_base_port(1), settings=settings, secure=True)
     try:
         cluster.up()
         file = str(cluster.credentials_file)
         with UndoDeletion(
             tmp_path / "work",
+            DESTINATION=backups,
             COORD_ENDPOINTS=cluster.endpoints[0],
             COORD_CREDENTIALS=file,
             COORD_TOKEN=load_credentials(file).token,
@@ -81,9 +87,10 @@ def test_keys_and_waiting_tasks_come_back_once(operator: UndoDeletion, count: in
         before = [client.tasks.get(one.task_id) for one in submitted[:4]]
         delayed = client.tasks.get(client.tasks.submit("q", delay_ms=3_600_000).task_id)
 
-        client.backups.create(operator.directory / "moment")
+        wait_for_backup(client)
         operator.delete("queue", "delete", "q", "--force")
-        operator.start_copy(from_log=False)
+        wait_for_backup(client)
+        operator.start_copy()
         client.tasks.submit_many([WAITING[4]])
         *lines, total = operator.restore_queue("q").splitlines()
         assert {line.split()[1].rstrip(":") for line in lines} == skipped

@@ -2,6 +2,7 @@
 
 with UndoDeletion(directory, COORD_CREDENTIALS=file, DESTINATION=backups) as operator:
     operator.delete("queue", "delete", "emails", "--force")
+    wait_for_backup(client)
     operator.start_copy()
     operator.restore_queue("emails")
 """
@@ -13,14 +14,25 @@ import re
 import shlex
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Self
 
+from coord.client.sync import Client
 from coord.localcluster.ports import free_base_port
 from tests.support.coord_command import bare_environment
 from tests.support.pages import Page
 
 PAGE = Page("operations/undo-deletion.md")
+
+
+def wait_for_backup(client: Client) -> None:
+    """Wait until the continuous backup includes everything that was written so far."""
+    now_ms, end_s = time.time() * 1_000, time.monotonic() + 60
+    while (status := client.cluster.status().backup).restorable_until_unix_ms <= now_ms:
+        assert time.monotonic() < end_s, status
+        client.kv.put("wait-for-backup", "")
+        time.sleep(0.05)
 
 
 class UndoDeletion:
@@ -63,11 +75,9 @@ class UndoDeletion:
         (self.variables["REVISION"],) = re.findall(r"began at revision (\d+)", printed)
         return int(self.variables["REVISION"])
 
-    def start_copy(self, *, from_log: bool = True) -> None:
-        """Start the copy. The continuous backup must have reached the revision. Without
-        `from_log`, the directory `moment` must contain an ordinary backup."""
-        block = PAGE.block("coord local up")
-        self.run(block if from_log else block.partition("&&")[2])
+    def start_copy(self) -> None:
+        """Start the copy. Call `wait_for_backup` first."""
+        self.run(PAGE.block("coord local up"))
 
     def restore_keys(self, prefix: str, *, from_copy: bool = False) -> str:
         """Save the keys and write them back. Return what the script prints."""
