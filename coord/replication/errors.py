@@ -29,7 +29,7 @@ class RemovedFromClusterError(FatalReplicaError):
 
 
 class CopiedDirectoryError(FatalReplicaError):
-    """A peer has seen another run of this node, of which the data directory knows nothing."""
+    """A peer has seen a run or an acknowledgement of this node that the data directory lacks."""
 
 
 class LevelTooHighError(FatalReplicaError):

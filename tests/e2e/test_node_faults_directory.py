@@ -15,6 +15,7 @@ from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.node.node import EXIT_FATAL
 from tests.support.faults import (
+    address_of,
     config_of,
     endpoints,
     equal_digests,
@@ -38,6 +39,22 @@ def cut_off(segment: Path, count: int) -> bytes:
     whole = segment.read_bytes()
     segment.write_bytes(used(segment)[:-count])
     return whole
+
+
+async def serve_until_fatal(cluster: LocalCluster, victim: str) -> str:
+    """Start a node that must stop itself with advice. Return its output."""
+    ended = await asyncio.to_thread(
+        subprocess.run,
+        node_command(config_of(cluster, victim)),
+        env=node_environment({}),
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
+    assert ended.returncode == EXIT_FATAL, ended.stdout + ended.stderr
+    assert "What to do: " in ended.stdout + ended.stderr
+    assert "Traceback" not in ended.stdout + ended.stderr
+    return ended.stdout + ended.stderr
 
 
 async def follower(cluster: LocalCluster) -> str:
@@ -78,18 +95,9 @@ async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
     shutil.rmtree(directory)
     directory.with_name("copy").rename(directory)
     # Counted as often as the directory that was lost, so that only the run's id tells them apart.
-    ended = await asyncio.to_thread(
-        subprocess.run,
-        node_command(config_of(cluster, victim)),
-        env=node_environment({}),
-        capture_output=True,
-        text=True,
-        timeout=60,
+    assert "two copies of its data directory were started" in await serve_until_fatal(
+        cluster, victim
     )
-    assert ended.returncode == EXIT_FATAL, ended.stdout + ended.stderr
-    assert "two copies of its data directory were started" in ended.stdout + ended.stderr
-    assert "What to do: " in ended.stdout + ended.stderr
-    assert "Traceback" not in ended.stdout + ended.stderr
     leader, _ = await asyncio.to_thread(leader_and_followers, cluster)
     await asyncio.to_thread(
         wait_for_log, cluster.log_path(leader), "peer_refused", "CLONE", f"node '{victim}'"
@@ -97,6 +105,35 @@ async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
     line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
     assert f"remove {directory}/copied" in line, "nor does it start again by itself"
     shutil.rmtree(directory)
+    await asyncio.to_thread(cluster.start, victim)
+    await equal_digests(cluster)
+
+
+@pytest.mark.slow
+async def test_the_leader_detects_a_volume_snapshot_and_the_advice_works(
+    cluster: LocalCluster, tmp_path: Path
+) -> None:
+    await write_some(cluster, "before the snapshot")
+    await equal_digests(cluster)
+    leader, (victim, other) = await asyncio.to_thread(leader_and_followers, cluster)
+    directory = cluster.data_directory(victim)
+    cluster.pause(victim)
+    snapshot = shutil.copytree(directory, tmp_path / "snapshot")
+    cluster.resume(victim)
+    cluster.pause(other)  # so that every write needs the victim's acknowledgement
+    async with Client(address_of(cluster, leader)) as client:
+        await client.kv.put("after the snapshot", b"x")
+    cluster.resume(other)
+    await asyncio.to_thread(cluster.kill, victim)
+    shutil.rmtree(directory)
+    snapshot.rename(directory)
+    output = await serve_until_fatal(cluster, victim)
+    assert "but it has already acknowledged entry" in output
+    assert "move it away and start this node with an empty one" in output
+    assert "OLDER_COPY" in cluster.log_path(leader).read_text()
+    line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
+    assert "volume snapshot" in line
+    directory.rename(snapshot)
     await asyncio.to_thread(cluster.start, victim)
     await equal_digests(cluster)
 

@@ -17,6 +17,7 @@ from tests.support.faults import (
     config_of,
     endpoints,
     equal_digests,
+    lead,
     leader_and_followers,
     serve_refused,
     used,
@@ -77,6 +78,9 @@ async def test_a_torn_end_of_the_wal_is_repaired(
     room = segment.stat().st_size - len(whole)
     assert room > 0, "the journal reserves space, which is the harder case"
     segment.write_bytes(TORN[name](whole) + bytes(room))
+    # A real crash tears only unacknowledged records. This leader knows better, so replace it.
+    _, followers = await asyncio.to_thread(leader_and_followers, cluster)
+    await lead(cluster, next(one for one in followers if one != victim))
     await write_some(client, f"{name}, while it was away")
     await asyncio.to_thread(cluster.start, victim)
     await asyncio.to_thread(

@@ -50,7 +50,10 @@ class PeerLinks:
         self._marking: asyncio.Future[None] | None = None
         self._closing: asyncio.Task[None] | None = None
         self._runs = PeerRuns(
-            storage.boot.peer_runs, changed=self._peer_runs_changed, wall_ms=wall_ms
+            storage.boot.peer_runs,
+            changed=self._peer_runs_changed,
+            wall_ms=wall_ms,
+            acknowledged=self._acknowledged_index,
         )
         self._keeper = RunsKeeper(storage.peer_runs.store, self._known_runs, failed, log)
         self.transport = PeerTransport(
@@ -108,6 +111,10 @@ class PeerLinks:
 
     def _known_runs(self) -> dict[str, PeerRun]:
         return self._runs.known
+
+    def _acknowledged_index(self, peer_id: str, boot_id: int) -> int:
+        replica = self._driver.active
+        return 0 if replica is None else replica.account.acknowledged_index(peer_id, boot_id)
 
     def _peer_runs_changed(self) -> None:
         self._keeper.changed()

@@ -82,7 +82,8 @@ class Hello:
     each run; it is empty if the build draws none. `runs` has the numbers and ids of the last runs
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
-    TLS. `lineage`: see `coord.replication.epoch`."""
+    TLS. `lineage`: see `coord.replication.epoch`. `recovered_index`: the last log index that this
+    run found on disk; None if the build does not report it."""
 
     cluster_id: str
     node_id: str
@@ -95,6 +96,7 @@ class Hello:
     runs: tuple[tuple[int, str], ...] = ()
     forward_key: str = field(default="", repr=False)
     lineage: Lineage = NEVER_RESTORED
+    recovered_index: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +122,7 @@ def encode_hello(hello: Hello) -> bytes:
             "run": hello.run_id,
             "new": hello.is_new,
             "runs": [list(run) for run in hello.runs],
+            "recovered": hello.recovered_index,
             **secret,
             **restored,
         }
@@ -149,6 +152,9 @@ def decode_hello(payload: memoryview) -> Hello:
     forward_key = values.get("forward_key", "")
     if type(forward_key) is not str or len(forward_key) > _MAX_ID_LENGTH:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the forwarding key is invalid")
+    recovered = values.get("recovered")
+    if recovered is not None and (type(recovered) is not int or recovered < 0):
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the recovered log index is invalid")
     return Hello(
         cluster_id.removesuffix(_RESTORED),
         node_id,
@@ -160,6 +166,7 @@ def decode_hello(payload: memoryview) -> Hello:
         runs=tuple((number, drawn) for number, drawn in runs),
         forward_key=forward_key,
         lineage=_lineage_of(values["lineage"]) if "lineage" in values else NEVER_RESTORED,
+        recovered_index=recovered,
     )
 
 

@@ -7,6 +7,9 @@ lose entries that it had acknowledged. Two ids for the same number mean that two
 directory were started. The runs of a copy are counted as well, so a node also reports the ids of
 its last runs.
 
+A copy that was made during the latest run, such as a volume snapshot, passes these checks. Only the
+leader can detect it: its log ends before an entry that the node acknowledged in that run.
+
 A node with a new directory has promised nothing. It may count from any number, and is told where to
 start (`JoinProtocol`). Builds that draw no id are not checked. Pure.
 """
@@ -25,7 +28,8 @@ MAX_REMEMBERED = 64
 
 class PeerRuns:
     """The known runs of the peers. `changed()` is called when there is something new to store.
-    `wall_ms()` is the clock of this machine."""
+    `wall_ms()` is the clock of this machine. `acknowledged(node_id, run number)` returns a log
+    index that the run is known to have stored permanently, or 0."""
 
     def __init__(
         self,
@@ -33,10 +37,12 @@ class PeerRuns:
         *,
         changed: Callable[[], None] = lambda: None,
         wall_ms: Callable[[], int] = lambda: 0,
+        acknowledged: Callable[[str, int], int] = lambda node_id, number: 0,
     ) -> None:
         self._known = dict(known or {})
         self._changed = changed
         self._wall_ms = wall_ms
+        self._acknowledged = acknowledged
 
     @property
     def known(self) -> dict[str, PeerRun]:
@@ -59,8 +65,16 @@ class PeerRuns:
                 raise RefusedError(Refusal.CLONE, _clone(node_id, number))
             if any(other == last and its_id != drawn for other, its_id in hello.runs):
                 raise RefusedError(Refusal.OLDER_COPY, _branched(node_id, number, last))
+            if hello.run_id != drawn and any(its_id == drawn for _, its_id in hello.runs):
+                self._check_log(hello, last)
         if number >= last and (number, hello.run_id) != (last, drawn):
             self._remember(node_id, (number, hello.run_id))
+
+    def _check_log(self, hello: Hello, previous_run: int) -> None:
+        """Refuse a peer that lacks entries which a previous run with its directory acknowledged."""
+        found, needed = hello.recovered_index, self._acknowledged(hello.node_id, previous_run)
+        if found is not None and found < needed:
+            raise RefusedError(Refusal.OLDER_COPY, _shorter(hello.node_id, found, needed))
 
     def _remember(self, node_id: str, run: PeerRun) -> None:
         self._known.pop(node_id, None)
@@ -85,6 +99,14 @@ def _branched(node_id: str, number: int, last: int) -> str:
     )
 
 
+def _shorter(node_id: str, found: int, needed: int) -> str:
+    return (
+        f"node {node_id!r} started with a log that ends at entry {found}, but it has already "
+        f"acknowledged entry {needed}: its data directory is an older copy (a restored volume "
+        "snapshot or machine image), or its disk has lost synced writes"
+    )
+
+
 def _clone(node_id: str, number: int) -> str:
     return (
         f"a different process was seen in run {number} of node {node_id!r}: two copies of its data "
@@ -102,7 +124,7 @@ def _beyond(node_id: str, number: int, limit: int) -> str:
 COPY_ADVICE = (
     "This node is stopping because it has lost the votes and writes that it acknowledged after the "
     "copy was made. What to do: if another process is running as this node, find out which one has "
-    "the right directory, stop the other permanently, and restart the right one. If the directory "
-    "was restored from a backup or an image, move it away and start this node with an empty one: "
-    "it copies the state from the other nodes and resumes voting when that is safe"
+    "the right directory, stop the other permanently, and restart the right one. If there is no "
+    "other process, or the directory is rejected again, move it away and start this node with an "
+    "empty one: it copies the state from the other nodes and resumes voting when that is safe"
 )

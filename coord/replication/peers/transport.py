@@ -347,6 +347,7 @@ class PeerTransport:
             is_new=own.is_new,
             runs=own.runs,
             lineage=own.lineage,
+            recovered_index=own.recovered_index,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 

@@ -122,6 +122,16 @@ class LeaderAccount:
             boots[peer_id] = boot_id
             self._engine.forget_match(peer_id)
 
+    def acknowledged_index(self, peer_id: str, boot_id: int) -> int:
+        """Return the last committed index that this run of the peer has acknowledged to this
+        leader, or 0 if none is known. Its data directory can never have less than that.
+
+        Uncommitted entries do not count, because a newer leader may have truncated them."""
+        progress = self.while_leading()
+        if progress is None or progress.boots.get(peer_id) != boot_id:
+            return 0
+        return min(self._engine.match_index(peer_id), self._engine.commit_index)
+
     def stop_leading(self) -> None:
         """End the snapshot transfers of the term in which this node led."""
         self._present.snapshots.clear()

@@ -75,6 +75,7 @@ class Replica:
         self.engine, self.log = context.engine, context.log
         self.electorate, self.account = context.electorate, context.account
         self.own_join = context.own_join
+        self._recovered_index = context.log.last_index
         self.known_peers = KnownPeers(context)
         self._stamps = StampGuard({peer: number for peer, (number, _) in boot.peer_runs.items()})
         self._plausibility = PlausibilityCheck(
@@ -328,7 +329,12 @@ class Replica:
     def own_run(self) -> OwnRun:
         """The present run of this node, without its id."""
         boot_id, own = self.context.outbox.boot_id, self.own_join
-        return OwnRun(boot_id, is_new=not own.follows, lineage=lineage_of(own.stored))
+        return OwnRun(
+            boot_id,
+            is_new=not own.follows,
+            lineage=lineage_of(own.stored),
+            recovered_index=self._recovered_index,
+        )
 
     # Messages that are not accepted
 

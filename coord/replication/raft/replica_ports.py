@@ -87,10 +87,11 @@ class OwnRun:
     """The present run of this node.
 
     `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
-    directory."""
+    directory. `recovered_index` is the last log index that this run found on disk."""
 
     boot_id: int
     run_id: str = ""
     is_new: bool = False
     runs: tuple[PeerRun, ...] = ()
     lineage: Lineage = NEVER_RESTORED
+    recovered_index: int | None = None

@@ -7,6 +7,7 @@ import errno
 import random
 import shutil
 from collections.abc import Coroutine, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,7 @@ from coord.storage.wal import (
     PeerRunsFile,
 )
 from coord.storage.wal.peer_runs import MAX_PEERS
+from tests.support.ballots import Ballot, Pace
 from tests.support.ports import free_ports
 from tests.support.replication import RealCluster
 from tests.support.transports import Node, RawPeer, connect, frame, linked, old_hello
@@ -82,6 +84,47 @@ def test_an_older_run_and_a_second_one_of_a_number_are_refused() -> None:
     assert refusal(runs, hello(5, "another")) is Refusal.CLONE
     assert runs.known == {"a": (5, "r5")}
     runs.take(hello(5, "r5"), OWN)
+
+
+SHORT_LOG = replace(hello(6, "r6", runs=((5, "r5"), (6, "r6"))), recovered_index=39)
+
+
+def leader_with_40_acknowledged() -> PeerRuns:
+    return PeerRuns({"a": (5, "r5")}, acknowledged=lambda *run: {("a", 5): 40}[run])
+
+
+def test_a_log_that_lacks_an_acknowledged_entry_is_refused_every_time() -> None:
+    runs = leader_with_40_acknowledged()
+    for _ in range(2):
+        assert refusal(runs, SHORT_LOG) is Refusal.OLDER_COPY
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param({"recovered_index": 40}, id="complete log"),
+        pytest.param({"recovered_index": None}, id="older build"),
+        pytest.param({"boot_id": 5, "run_id": "r5"}, id="reconnect"),
+        pytest.param({"runs": ((6, "r6"),), "is_new": True}, id="rebuilt"),
+        pytest.param({"runs": ((6, "r6"),)}, id="re-added without this leader"),
+    ],
+)
+def test_only_a_restart_with_the_same_directory_can_lack_entries(change: dict[str, Any]) -> None:
+    leader_with_40_acknowledged().take(replace(SHORT_LOG, **change), OWN)
+
+
+def test_an_acknowledged_entry_counts_only_once_it_is_committed() -> None:
+    ballot = Ballot(5, Pace((0.001, 0.002), (0.001, 0.002)), seed=1)
+    ballot.run(5.0)
+    leader = ballot.leader().replica
+    peer, *others = leader.electorate.peers
+    for other in others:
+        ballot.kill(other)
+    index, _ = leader.propose(b"uncommitted")
+    assert ballot.run(1.0, lambda: leader.engine.match_index(peer) == index)
+    run = ballot.nodes[peer].replica.own_run.boot_id
+    assert leader.account.acknowledged_index(peer, run) == index - 1
+    assert leader.account.acknowledged_index(peer, run + 1) == 0
 
 
 def test_an_older_copy_that_was_started_several_times_is_refused() -> None:
@@ -306,6 +349,8 @@ async def test_a_build_without_run_ids_is_taken() -> None:
         {"run": "x" * 65},
         {"new": 1},
         {"boot": -1},
+        {"recovered": -1},
+        {"recovered": "7"},
         {"runs": 1},
         {"runs": [[1]]},
         {"runs": [["1", "r"]]},
