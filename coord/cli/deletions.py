@@ -15,11 +15,11 @@ from coord.client import Client, CoordError
 
 @dataclass(slots=True)
 class Deletion:
-    """The command has changed nothing in the state before `revision`."""
+    """The command has changed nothing before the log entry that contains `revision`."""
 
     revision: int
     noun: str
-    is_exact: bool = False
+    has_begun: bool = False
 
     @property
     def if_unfinished(self) -> str:
@@ -28,8 +28,8 @@ class Deletion:
 
     def applied_at(self, revision: int) -> None:
         """Record the revision of a request that deleted something. Only the first one counts."""
-        if not self.is_exact:
-            self.revision, self.is_exact = revision, True
+        if not self.has_begun:
+            self.revision, self.has_begun = revision or self.revision, True
 
     def report(self, out: Output, line: str, **document: object) -> None:
         """Print the command's result with the revision."""
@@ -60,6 +60,6 @@ async def deleting(cli: Remote, client: Client, noun: str = "deletion") -> Async
         raise
     except (CoordError, CommandError) as error:
         is_rejected = isinstance(error, CoordError) and error.definite and not error.retryable
-        if deletion.is_exact or not is_rejected:
+        if deletion.has_begun or not is_rejected:
             cli.error_note = deletion.if_unfinished
         raise

@@ -296,6 +296,7 @@ async def delete(
 
     A queue with unfinished tasks is deleted only with --force, which cancels them."""
     async with cli.client() as client, deleting(cli, client) as deletion:
+        client._core.on_deletion = deletion.applied_at
         deleted = await client.queues.delete(queue, force=force)
     line = f"{queue} deleted, with {deleted} {'task' if deleted == 1 else 'tasks'}"
     deletion.report(cli.out, line, queue=queue, deleted=deleted)

@@ -195,6 +195,8 @@ class Queues:
         deleted = 0
         while True:
             reply = await self._core.write(DELETE_QUEUE, build, timeout_ms)
+            if self._core.on_deletion:
+                self._core.on_deletion(reply.revision)
             deleted += reply.deleted
             if not reply.remaining:
                 return deleted

@@ -52,7 +52,8 @@ async def test_a_command_prints_its_revision(
     else:
         assert "revision" not in printed
         revision = int(capsys.readouterr().err.partition("began at revision ")[2].split()[0])
-    assert revision == before + 2  # the command's session takes one
+    # The command's session takes one revision, and a queue's cancelled task another.
+    assert revision == before + 2 + command.startswith("queue delete")
 
 
 async def test_more_keys_than_one_read_may_touch_are_found(cluster: LocalCluster) -> None:
