@@ -104,6 +104,8 @@ nav:
       - operations/slow-networks.md
       - operations/erasure.md
       - operations/recovery.md
+      - operations/undo-deletion.md
+      - operations/crash-loop.md
       - operations/upgrading.md
       - operations/doctor.md
       - operations/monitoring.md

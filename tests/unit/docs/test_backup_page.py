@@ -43,7 +43,7 @@ async def test_the_commands_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.slow
 async def test_a_past_moment_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    async with BackedUpNodes(tmp_path) as nodes, nodes.client() as client:
+    async with BackedUpNodes(tmp_path) as nodes, nodes.client(use_session=False) as client:
         await nodes.serving()
         shell = Shell(nodes.endpoints())
         revisions = [await client.kv.put("k", "earlier")]
