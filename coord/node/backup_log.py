@@ -25,7 +25,7 @@ from coord.node.rpc.version import VERSION
 from coord.replication.engine.log import entry_size
 from coord.replication.entry_kinds import REGULAR
 from coord.replication.host.replicator import PySyncObjReplicator
-from coord.replication.port import ReplicationError
+from coord.replication.port import ReplicationError, Role
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey, read_key
 from coord.storage.backup.errors import BackupError
@@ -41,6 +41,7 @@ T = TypeVar("T")
 LOG_BACKUP_LEVEL: Final = 13
 _POLL_S: Final = 0.1
 _PIECE_BYTES: Final = 8 * 1024 * 1024  # this much is stored without waiting for the interval
+_MIN_PIECE_ENTRIES: Final = 100
 _MAX_PENDING_BYTES: Final = 32 * 1024 * 1024
 _MAX_RETRY_S: Final = 10.0
 _SLOW_S: Final = 20.0
@@ -86,8 +87,7 @@ class LogBackup:
         self._chain: _Chain | None = None
         self._due = 0.0
         self._has_failed = False
-        # Compaction and wipes follow a snapshot.
-        backend.state_machine.on_snapshot(lambda: self._collect(self._chain))
+        backend.state_machine.on_snapshot(self._snapshot_began)
 
     def backup_began(self, name: str, index: int, key: BackupKey | None) -> None:
         """Begin a chain at a backup of the current state, if one is needed."""
@@ -102,6 +102,11 @@ class LogBackup:
         self.needs_backup, self._due = False, 0.0
         if self._chain is not None:
             self._chain.oldest_backup = ""
+
+    def _snapshot_began(self) -> None:
+        """Compaction or a wipe may follow, and a wipe also empties the successor's log."""
+        self._collect(self._chain)
+        self._due = 0.0
 
     async def run(self) -> None:
         """Store the log whenever this node leads, until cancelled."""
@@ -136,14 +141,17 @@ class LogBackup:
             with suppress(Exception):
                 async with asyncio.timeout(_LAST_PIECE_S):
                     await self._store(self._chain, 0)
-        self._begin_again("")
-        self.needs_backup = False
+        self._leave_chain("")
 
     def _is_due(self) -> bool:
         state, chain = self._backend.state, self._chain
         if chain is None and (state.ctx.on_hold or not backups_of(state).slot_unix_ms):
             return False  # the first scheduled backup will begin a chain
-        is_full = chain is not None and chain.pending_bytes >= _PIECE_BYTES
+        # A successor's log must reach back to the last piece, even just after its compaction.
+        is_full = chain is not None and (
+            chain.pending_bytes >= _PIECE_BYTES
+            or len(chain.pending) >= max(self._config.keep_entries // 2, _MIN_PIECE_ENTRIES)
+        )
         return asyncio.get_running_loop().time() >= self._due or (is_full and not self._has_failed)
 
     async def _step(self) -> None:
@@ -203,9 +211,13 @@ class LogBackup:
             self._activity.restorable_until_ms = periods[-1].until_ms
 
     def _begin_again(self, fault: str) -> None:
-        self._chain, self.needs_backup = None, True
+        self._leave_chain(fault and f"{fault}; it resumes after a new full backup")
+        self.needs_backup = True
+
+    def _leave_chain(self, why: str) -> None:
+        self._chain, self.needs_backup = None, False
         self._activity.restorable_from_ms = self._activity.restorable_until_ms = 0
-        self._report(fault and f"{fault}; it resumes after a new full backup")
+        self._report(why)
 
     def _collect(self, chain: _Chain | None) -> None:
         """Add newly applied entries to the pending ones, as far as they fit."""
@@ -229,12 +241,15 @@ class LogBackup:
     async def _store(self, chain: _Chain, confirmed_ms: int) -> None:
         self._collect(chain)
         taken, (index, term) = list(chain.pending), chain.position
-        is_current = index == self._replicator.status().applied_index and not chain.is_cut_off
+        status = self._replicator.status()  # a replica that failed within an entry does not lead
+        is_current = (
+            status.role is Role.LEADER and index == status.applied_index and not chain.is_cut_off
+        )
         manifest = self._manifest(index if is_current else 0)
-        until_ms = max(chain.end.until_ms, confirmed_ms if is_current else 0, _last_time(taken))
-        if not taken and not (is_current and confirmed_ms):
+        until_ms = max(confirmed_ms if is_current else 0, _last_time(taken))
+        if not taken and not until_ms:
             return
-        piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms)
+        piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms or chain.end.until_ms)
         entries = ((at, command[1:]) for command, at, _ in taken if command.startswith(REGULAR))
         await self._in_thread(lambda place: write_piece(place, piece, manifest, entries, chain.key))
         chain.end = piece

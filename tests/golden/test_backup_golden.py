@@ -14,8 +14,10 @@ from coord.node.history.search import list_runs
 from coord.node.history.store import Store
 from coord.node.history.terms import Filter
 from coord.node.recovery.verify import checked_history, load_state
+from coord.storage.backup.directory import Directory
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.locations import open_backup
+from coord.storage.backup.pieces import Piece, pieces_among, read_piece, write_piece
 from tests.support.backups import MANIFEST, backup_of_tasks, verified
 from tests.support.disk_nodes import DiskNodes
 from tests.support.history import finish
@@ -42,6 +44,15 @@ async def test_a_golden_backup_verifies(
         state = load_state(reader).state
     assert reader.manifest.created_unix_ms == MANIFEST.created_unix_ms
     assert (state.level, state.revision, len(state.tasks)) == (level, 3, 2)
+
+
+def test_a_golden_piece_of_the_log_is_read(pytestconfig: pytest.Config) -> None:
+    piece = Piece("prod-20270115T080000Z-scheduled-ab.backup", 9, 12, 2, 1_800_000_010_000)
+    entries, key = [(10, b"first"), (12, b"second")], BackupKey(bytes(range(32)))
+    if pytestconfig.getoption("--rewrite"):
+        write_piece(Directory(HERE), piece, MANIFEST, entries, key)
+    assert pieces_among(os.listdir(HERE)) == [piece]
+    assert read_piece(Directory(HERE), piece, key) == (MANIFEST, entries)
 
 
 async def _backup_with_history(folder: Path) -> str:

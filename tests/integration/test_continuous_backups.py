@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import shutil
 import threading
+import time
 
 import pytest
 
 from coord.cli.cluster.restore import node_in
+from coord.client import CoordError
 from coord.node import backup_log, backup_schedule
 from coord.node.config import ConfigError, load_config
 from coord.node.recovery.backups import restore_file
@@ -92,12 +94,12 @@ async def test_a_bad_destination_delays_nothing_and_is_reported(tmp_path, monkey
             raise BackupError("no space left")
         write(*arguments)
 
-    monkeypatch.setattr(backup_log, "_SLOW_S", 0.3)
     monkeypatch.setattr(backup_log, "_MAX_PENDING_BYTES", 50_000)
     async with BackedUpNodes(tmp_path, **SHORT_LOG) as nodes:
         await nodes.serving()
         before_ms = await nodes.stored()
         monkeypatch.setattr(backup_log, "write_piece", faulty)
+        monkeypatch.setattr(backup_log, "_SLOW_S", 0.3 if fault == "hangs" else 60)
         async with nodes.client() as client:
             await compact(nodes, client)
             in_gap = await client.kv.put("k", "v")
@@ -106,6 +108,7 @@ async def test_a_bad_destination_delays_nothing_and_is_reported(tmp_path, monkey
             status = await client.cluster.status()
             assert status.members[0].alarms == ("BACKUP_FAILED",)
             assert {"fails": "no space", "hangs": "not responded"}[fault] in status.backup.error
+            monkeypatch.setattr(backup_log, "_SLOW_S", 60)
             works.set()
             await nodes.stored()
             assert not nodes.activity.alarms
@@ -119,7 +122,7 @@ async def test_a_bad_destination_delays_nothing_and_is_reported(tmp_path, monkey
 
 @pytest.mark.parametrize("keep", [1, 2])
 async def test_pieces_are_pruned_with_their_backup(tmp_path, keep):
-    async with BackedUpNodes(tmp_path, backup_interval_ms=1_000, backup_keep=keep) as nodes:
+    async with BackedUpNodes(tmp_path, backup_keep=keep) as nodes:
         await nodes.serving()
         await nodes.stored()
         first, from_ms = min(nodes.place.glob("*.backuplog")), nodes.activity.restorable_from_ms
@@ -127,6 +130,7 @@ async def test_pieces_are_pruned_with_their_backup(tmp_path, keep):
         partial = first.with_name(f".{first.name}.0123abcd.partial")
         for copy in (foreign, partial):
             shutil.copy(first, copy)
+        nodes.nodes["n1"].config.backup_interval_ms = 1_000
         await eventually(lambda: not first.exists() and not partial.exists())
         await eventually(lambda: nodes.activity.restorable_from_ms > from_ms)
         foreign.unlink()
@@ -179,13 +183,15 @@ async def test_a_restored_cluster_succeeds_the_original_but_an_empty_one_does_no
         restored = await assert_nothing_is_lost(nodes)
         again = await nodes.rebuilt(until_ms=original.manifest.created_unix_ms)
         assert verified(again.path) == verified(original.path)
+        with pytest.raises(BackupError, match="gap until"):  # the hold
+            await nodes.rebuilt(before_revision=10**15)
 
         nodes.lose_disk("n1")
         await nodes.serving()
         await nodes.stored()
         with pytest.raises(BackupError, match="several clusters") as raised:
             await nodes.rebuilt()
-        chosen = await nodes.rebuilt(source=str(raised.value).splitlines()[2].split()[0])
+        chosen = await nodes.rebuilt(source=str(raised.value).split("--from ")[2].split()[0])
         assert verified(chosen.path) == verified(restored.path)
 
 
@@ -212,6 +218,43 @@ async def test_the_history_has_the_runs_of_the_backup_and_the_log_except_erased_
             assert await ids(client) == runs[1::2]
             assert [(await client.history.get(run)).input for run in runs[1::2]] == payloads[1::2]
             assert not (await client.history.status()).gaps
+
+
+async def test_a_node_that_stops_at_an_entry_stores_all_earlier_ones(tmp_path, monkeypatch):
+    async with BackedUpNodes(tmp_path, backup_log_interval_ms=3_600_000) as nodes:
+        await nodes.serving()
+        await eventually(lambda: nodes.activity.restorable_until_ms)
+        nodes.record_states()
+        machine = nodes.nodes["n1"].server.state_machine.machine
+        async with nodes.client(use_session=False) as client:
+            await client.kv.put("paid", "yes")
+            monkeypatch.setattr(
+                machine, "apply", lambda batch, apply=machine.apply: apply(batch).bug
+            )
+            with pytest.raises(CoordError):
+                await client.kv.put("trigger", "", timeout_ms=500)
+        await nodes.stop()
+        last = max(nodes.seen.values())
+        for limit in ({}, {"before_index": last.index + 1}):
+            assert verified((await nodes.rebuilt(**limit)).path).digest == last.digest
+
+
+async def test_a_time_that_the_clock_passed_twice_is_not_guessed(tmp_path, monkeypatch):
+    async with BackedUpNodes(tmp_path) as nodes:
+        await nodes.serving()
+        began_ms, clock = await nodes.stored(), nodes.nodes["n1"].server.clock
+        async with nodes.client(use_session=False) as client:
+            with monkeypatch.context() as patch:
+                patch.setattr(clock, "_wall_ns", lambda: time.time_ns() + 300 * 10**9)
+                await client.kv.put("k", "ahead")
+                await eventually(lambda: nodes.activity.restorable_until_ms > began_ms + 200_000)
+            revision = await client.kv.put("k", "corrected")
+        await eventually(lambda: nodes.activity.restorable_until_ms < began_ms + 200_000)
+        await nodes.stored()
+        with pytest.raises(BackupError, match="more than once") as raised:
+            await nodes.rebuilt(until_ms=await nodes.stored())
+        index = int(str(raised.value).split()[-4])
+        assert (await nodes.rebuilt(before_index=index)).manifest.revision == revision
 
 
 async def test_s3_as_the_destination(tmp_path, monkeypatch):

@@ -52,13 +52,13 @@ class BackedUpNodes(DiskNodes):
 
     @property
     def activity(self):
-        return self.nodes[self.leader].server.backend.backups
+        return self.nodes[self.leader or min(self.nodes)].server.backend.backups
 
     async def stored(self) -> int:
         """Wait until the leader reports that the present can be restored, and return that time."""
         now_ms = time.time_ns() // 1_000_000
         await eventually(
-            lambda: self.leader and self.activity.restorable_until_ms > now_ms,
+            lambda: self.activity.restorable_until_ms > now_ms,
             what="the log is backed up",
         )
         return max(now_ms, self.activity.restorable_from_ms)

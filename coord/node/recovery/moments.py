@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
+from itertools import chain, dropwhile
 from typing import Final, NamedTuple
 
 from coord.storage.backup.errors import BackupError
@@ -51,11 +52,14 @@ class Moment(NamedTuple):
 
 class Route(NamedTuple):
     """The way to a moment: the last `period` that begins before it, and the names of its `backups`
-    that precede the moment, newest first. `later` are the periods after the next gap."""
+    that precede the moment, newest first. `earlier` and `later` are the cluster's other periods.
+    `successor_ms` is the first moment of a cluster that ran after all of them, or 0."""
 
     period: Period
     backups: list[str]
+    earlier: list[Period]
     later: list[Period]
+    successor_ms: int = 0
 
     @property
     def manifest(self) -> Manifest:
@@ -65,14 +69,29 @@ class Route(NamedTuple):
     def last(self) -> Period:
         return self.later[-1] if self.later else self.period
 
+    def check(self, moment: Moment) -> None:
+        """Raise BackupError if the names of the files already show that a replay is in vain."""
+        if self.period.until_ms < moment.until_ms < NO_LIMIT or (moment == Moment() and self.later):
+            raise self.unreachable(moment)
+        after = list(dropwhile(lambda one: one.until_ms <= moment.until_ms, self.period.pieces))
+        again = [one for one in after if one.until_ms <= moment.until_ms]
+        if again and again[-1].last > after[0].after:
+            raise BackupError(
+                f"cannot restore {moment}: the cluster's clock was set back, and passed that time "
+                f"more than once; pass --before-index {after[0].after + 1} for the first time, or "
+                f"--before-index {again[-1].last + 1} for the last"
+            )
+
     def unreachable(self, moment: Moment, cause: str = "", reached_ms: int = 0) -> BackupError:
         """Return the error for a replay that ends early, by default at the end of the period."""
-        resumed = [one.from_ms for one in self.later if one.backups]
-        if not cause and not self.later:
-            cause = "it is past the end of the backups"
-        elif not cause:
-            until = f" until {iso_time(resumed[0])}" if resumed else ""
-            cause = f"the stored log has a gap{until}"
+        resumed_ms = next((one.from_ms for one in self.later if one.backups), self.successor_ms)
+        until = f" until {iso_time(resumed_ms)}" if resumed_ms else ""
+        if not self.period.pieces:
+            cause = cause or f"no log was stored after {self.backups[0]}{until}"
+        elif until or self.later:
+            cause = cause or f"the stored log has a gap{until}"
+        else:
+            cause = cause or "it is past the end of the stored log"
         last = iso_time(reached_ms or self.period.until_ms)
         return BackupError(
             f"cannot restore {moment}: {cause}. Before that, the last moment that can be restored "
@@ -87,17 +106,20 @@ def find_route(listing: Listing, moment: Moment, source: str, first: str = "") -
     routes = sorted(filter(None, found), key=lambda route: route.manifest.created_unix_ms)
     if not routes:
         raise _nothing_before(listing, moment, source, first)
-    if not _succeeds(routes[-1], routes[:-1]):
+    route, periods = routes[-1], chain.from_iterable(listing.periods.values())
+    newer = [one.from_ms for one in periods if one.backups and one.from_ms > route.last.until_ms]
+    # Each cluster numbers its entries from the start, so an index may mean a newer one.
+    if not _succeeds(route, routes[:-1]) or (newer and moment.before_index != NO_LIMIT):
         choices = [
-            f"  {one.period.backups[one.backups[0]].path} (cluster {one.manifest.cluster_id}, "
+            f"--from {one.period.backups[one.backups[0]].path} (cluster {one.manifest.cluster_id}, "
             f"revision {one.manifest.revision}, restorable until {iso_time(one.period.until_ms)})"
             for one in routes
         ]
-        advice = "pass one of these files to --from, and the log after it is applied too:"
         raise BackupError(
-            "\n".join([f"{source} has the backups of several clusters; {advice}", *choices])
+            f"{source} has the backups of several clusters; name the backup after which the log "
+            f"is applied: {' or '.join(choices)}"
         )
-    return routes[-1]
+    return route._replace(successor_ms=min(newer, default=0))
 
 
 def _route_in(periods: list[Period], moment: Moment, first: str) -> Route | None:
@@ -108,17 +130,18 @@ def _route_in(periods: list[Period], moment: Moment, first: str) -> Route | None
             if moment.includes(info.manifest) and first in ("", name)
         ]
         if names:
-            return Route(period, names, periods[at + 1 :])
+            return Route(period, names, periods[:at], periods[at + 1 :])
     return None
 
 
 def _succeeds(route: Route, others: Iterable[Route]) -> bool:
     """Return whether a cluster was restored after the others had stopped. Being newer is not
     enough: nodes that restart without their disks found an empty cluster of the same name."""
+    began_ms = next(one.from_ms for one in [*route.earlier, route.period] if one.backups)
     return all(
         route.manifest.revision >= _RESTORED_REVISIONS
         and route.manifest.cluster_id == other.manifest.cluster_id
-        and route.period.from_ms > other.last.until_ms
+        and began_ms > other.last.until_ms
         for other in others
     )
 

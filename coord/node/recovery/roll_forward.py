@@ -23,7 +23,7 @@ from coord.storage.backup.destination import SUFFIX, Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, DamagedBackupError
 from coord.storage.backup.format import BackupReader
-from coord.storage.backup.listing import Listing, list_destination
+from coord.storage.backup.listing import list_destination
 from coord.storage.backup.locations import Location, open_destination, split_file
 from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.storage.backup.pieces import LogEntry, Piece, read_piece
@@ -53,9 +53,7 @@ async def roll_forward(
             if series_of(path):
                 warn(problem)
         route = find_route(listing, moment, source, first)
-        is_after_end = route.period.until_ms < moment.until_ms < NO_LIMIT
-        if is_after_end or (moment == Moment() and route.later):
-            raise route.unreachable(moment)
+        route.check(moment)
         out.upload(route.backups[0]).abort()  # a wrong path must fail before the long part
         for name in route.backups:
             try:
@@ -64,13 +62,12 @@ async def roll_forward(
                 warn(str(error))
             else:
                 return info, max(0, route.last.last_index - info.manifest.applied_index)
-        raise _no_intact_backup(listing, route, moment)
+        raise _no_intact_backup(route, moment)
 
 
-def _no_intact_backup(listing: Listing, route: Route, moment: Moment) -> BackupError:
-    periods = listing.periods[series_of(route.backups[0])]
+def _no_intact_backup(route: Route, moment: Moment) -> BackupError:
     cause = "the backup that it needs is damaged"
-    if earlier := [one for one in periods[: periods.index(route.period)] if one.backups]:
+    if earlier := [one for one in route.earlier if one.backups]:
         return route.unreachable(moment, cause, earlier[-1].until_ms)
     return BackupError(f"cannot restore {moment}: {cause}; use another copy or another backup")
 
@@ -144,19 +141,22 @@ class _RollForward:
             try:
                 manifest, entries = read_piece(self._place, piece, self._key)
             except DamagedBackupError as error:
+                if piece.last <= self._index:  # none of its entries is needed
+                    continue
                 cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
                 break
             if manifest.level > HIGHEST_LEVEL:
                 cause = f"the log continues with the newer rules of coord {manifest.version}"
                 break
-            if not self._apply_entries(replay, entries):
+            until_ms = moment.until_ms if piece.until_ms > moment.until_ms else NO_LIMIT
+            if not self._apply_entries(replay, entries, until_ms):
                 return
             self._finish_piece(replay, piece, manifest)
         is_reached = self._reached_ms >= moment.until_ms or self._index + 1 >= self._before_index
         if not is_reached and (cause or moment != Moment()):
             raise self._route.unreachable(moment, cause, self._reached_ms)
 
-    def _apply_entries(self, replay: Replay, entries: list[LogEntry]) -> bool:
+    def _apply_entries(self, replay: Replay, entries: list[LogEntry], until_ms: int) -> bool:
         """Return False once the moment is reached, or its revision has been passed."""
         for index, data in entries:
             if index <= self._index:
@@ -165,7 +165,7 @@ class _RollForward:
                 return False
             try:
                 batch = to_batch(data)
-                if batch.wall_ms > self._moment.until_ms:
+                if batch.wall_ms > until_ms:
                     return False
                 replay.apply(batch)
             except MemoryError:
@@ -174,7 +174,7 @@ class _RollForward:
                 failed = describe_failed_entry(index, data, error)
                 raise BackupError(
                     f"{failed.summary}; use the version of coord that the cluster ran, or pass "
-                    f"--before-index {index}\n{failed.frames}"
+                    f"--before-index {index}"
                 ) from None
             self._index = index
             if replay.machine.revision >= self._moment.before_revision:
@@ -192,7 +192,7 @@ class _RollForward:
             )
             raise self._route.unreachable(self._moment, cause, self._reached_ms)
         self._index = min(piece.last, self._before_index - 1)
-        self._reached_ms = max(self._reached_ms, piece.until_ms)
+        self._reached_ms = max(self._base.created_unix_ms, piece.until_ms)
         replay.flush()
 
     def _manifest(self, replay: Replay) -> pb.BackupManifest:

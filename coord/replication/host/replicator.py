@@ -345,12 +345,13 @@ class PySyncObjReplicator:
 
     def applied_after(self, index: int, term: int, max_bytes: int) -> list[Entry] | None:
         """Return the next applied entries after the one with this index and term, or None if the
-        log lacks that entry. Entries that are only on disk are loaded for a later call."""
-        replica = self._driver.active
+        log lacks that entry. Entries that are only on disk are loaded for a later call, unless the
+        replica has failed."""
+        replica = self._driver.replica
         if replica is None or replica.log.term_at(index) != term:
             return None
         count = replica.engine.applied_index - index
-        if count <= 0 or not replica.account.is_in_memory(index + 1):
+        if count <= 0 or (self._driver.active and not replica.account.is_in_memory(index + 1)):
             return []
         return replica.log.batch_from(index + 1, max_bytes)[:count]
 
