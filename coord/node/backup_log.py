@@ -25,6 +25,7 @@ from coord.node.rpc.version import VERSION
 from coord.replication.engine.log import entry_size
 from coord.replication.entry_kinds import REGULAR
 from coord.replication.host.replicator import PySyncObjReplicator
+from coord.replication.membership import voters_setting
 from coord.replication.port import ReplicationError, Role
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey, read_key
@@ -269,6 +270,7 @@ class LogBackup:
             source=LOG,
             max_age_ms=None,
             version=VERSION,
+            voters=voters_setting(backend.replicator.status().members),
         )
 
     async def _in_thread(self, job: Callable[[Destination], T]) -> T:

@@ -19,7 +19,7 @@ class CreateBackupRequest(_message.Message):
     def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: bool = ..., history: bool = ...) -> None: ...
 
 class BackupManifest(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version")
+    __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version", "voters")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -30,6 +30,7 @@ class BackupManifest(_message.Message):
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     MAX_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    VOTERS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: str
     revision: int
@@ -40,7 +41,8 @@ class BackupManifest(_message.Message):
     source: str
     max_age_ms: int
     version: str
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., revision: _Optional[int] = ..., level: _Optional[int] = ..., applied_index: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., state_unix_ms: _Optional[int] = ..., source: _Optional[str] = ..., max_age_ms: _Optional[int] = ..., version: _Optional[str] = ...) -> None: ...
+    voters: str
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., revision: _Optional[int] = ..., level: _Optional[int] = ..., applied_index: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., state_unix_ms: _Optional[int] = ..., source: _Optional[str] = ..., max_age_ms: _Optional[int] = ..., version: _Optional[str] = ..., voters: _Optional[str] = ...) -> None: ...
 
 class BackupValue(_message.Message):
     __slots__ = ("key", "stored")

@@ -218,3 +218,9 @@ class Electorate:
 def same_ids(lists: Sequence[Membership]) -> bool:
     """Return whether all lists have the same members, whatever their addresses."""
     return len({one.ids for one in lists}) <= 1
+
+
+def voters_setting(members: Iterable[Member]) -> str:
+    """Return the voters in the notation of the setting `members`, in a canonical order."""
+    voters = (one for one in members if not one.learner)
+    return ";".join(sorted(f"{m.node_id}={m.peer_address},{m.client_address}" for m in voters))

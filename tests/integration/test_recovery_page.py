@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
-import json
 import re
-import textwrap
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -21,17 +20,16 @@ from coord.node.backup_schedule import BackupSchedule
 from coord.node.join import Newcomer, join
 from coord.node.provision.cluster import create
 from coord.node.provision.layout import ClusterPlan, NodePlan
-from tests.support.bash import paste
+from tests.support.bash import last_backup, paste
 from tests.support.disk_nodes import SETTINGS, DiskNodes, files_in
-from tests.support.pages import Page, Shell
+from tests.support.pages import Shell
 from tests.support.ports import free_port
+from tests.support.runbooks import blocks_of, update_members
 from tests.support.waiting import eventually
 
-BLOCKS = [
-    textwrap.dedent(block)
-    for block in re.findall(r"```bash\n(.*?) *```", Page("operations/recovery.md").text, re.DOTALL)
-]
-BUILD, VERIFY, RESTORE, REHEARSE, DRY_RUN, RECOVER, ADD, PROMOTE, RESUME = BLOCKS
+BUILD, VERIFY, RESTORE, REHEARSE, DRY_RUN, RECOVER, ADD, PROMOTE, RESUME = blocks_of(
+    "operations/recovery.md"
+)
 PAYLOAD = b"kept on disk " * 200
 
 pytestmark = pytest.mark.slow
@@ -146,6 +144,8 @@ async def replaced(
     monkeypatch.setenv("COORD_CREDENTIALS", str(files.credentials))
     for name, value in SETTINGS.items():
         monkeypatch.setenv(f"COORD_{name.upper()}", str(value))
+    monkeypatch.setenv("COORD_BACKUP_DESTINATION", destination := str(tmp_path / "backups"))
+    monkeypatch.setenv("COORD_BACKUP_LOG_INTERVAL_MS", "100")
     async with nodes:
         await nodes.serving("n1", "n2", "n3")
         states = [node.server.state_machine for node in nodes.nodes.values()]
@@ -160,29 +160,32 @@ async def replaced(
             await asyncio.to_thread(join, token.text, Newcomer(nodes.folder / new, "", *listens))
             await nodes.serving(new)
             await client.cluster.promote_member(new)
-            backup = await client.backups.create(tmp_path / "backups")
+        now_ms = time.time() * 1000
+        backups = [node.server.backend.backups for node in nodes.nodes.values()]
+        await eventually(lambda: any(one.restorable_until_ms > now_ms for one in backups))
         await nodes.stop()
         nodes.ids = ("n1", "n2", new)
         for one in nodes.config(new).cluster_members():
             nodes.addresses[one.node_id] = (one.peer_address, one.client_address)
         made = Operator(nodes)
-        made.endpoints, made.variables["FILE"] = files.plan.endpoints, backup.path
+        made.endpoints, made.variables["DESTINATION"] = files.plan.endpoints, destination
         yield made
 
 
-def update_members(nodes: DiskNodes) -> None:
-    listed = json.dumps([f"{one}={','.join(nodes.addresses[one])}" for one in nodes.ids])
-    for file in map(nodes.file, nodes.ids):
-        file.write_text(re.sub(r"(?s)members = \[.*?\]", f"members = {listed}", file.read_text()))
-
-
-async def test_members_can_be_corrected_after_a_restore(replaced: Operator) -> None:
+async def test_members_can_be_corrected_after_a_restore(
+    replaced: Operator, capsys: pytest.CaptureFixture[str]
+) -> None:
     nodes = replaced.nodes
+    built = last_backup(await replaced.on("n1", BUILD))
+    replaced.variables["FILE"] = str(nodes.folder / "n1" / built)
     for node_id in nodes.ids:
         nodes.lose_disk(node_id)
         assert "correct `members`" in await replaced.on(node_id, RESTORE)
     await nodes.stop()
-    update_members(nodes)
+    update_members(nodes.folder, nodes.addresses)
+    advice = re.findall(r"members = \[.*?\]", " ".join(capsys.readouterr().err.split()))
+    assert len(advice) == 2, "only the node that joined has the current list"
+    assert all(line in nodes.file().read_text() for line in advice)
     await nodes.serving()
     await replaced.resume()
 
@@ -192,8 +195,9 @@ async def test_recover_from_the_host_that_joined(
 ) -> None:
     nodes = replaced.nodes
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"yes\n")))
+    assert f"no longer be members: n2, {nodes.ids[-1]}." in await replaced.on("n1", DRY_RUN)
     await replaced.on(nodes.ids[-1], RECOVER)
-    update_members(nodes)
+    update_members(nodes.folder, nodes.addresses)
     (replaced.endpoints,) = nodes.endpoints(nodes.ids[-1])
     for node_id in ("n1", "n2"):
         nodes.lose_disk(node_id)

@@ -90,7 +90,8 @@ def recover(
 
 def _assess(node: StoppedNode, settings: ServerConfig) -> dict[str, Any]:
     state = node.machine.state
-    others = [one for one in settings.cluster_members() if one.node_id != node.node_id]
+    members = node.members or settings.cluster_members()  # the configuration may be out of date
+    others = [one for one in members if one.node_id != node.node_id]
     return {
         "revision": state.revision,
         "log_index": node.index,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import time
@@ -95,6 +96,8 @@ def restored_lines(manifest: Manifest, where: object) -> list[str]:
 
 def report_restore(out: Output, info: BackupInfo, settings: ServerConfig) -> None:
     """Print the result of restoring one node, and what its new cluster needs in order to form."""
+    from coord.node.recovery.backups import has_other_voters
+
     manifest, members = info.manifest, settings.cluster_members()
     if out.is_json:
         own = {
@@ -113,3 +116,9 @@ def report_restore(out: Output, info: BackupInfo, settings: ServerConfig) -> Non
                 f"The cluster forms only when all of these are up: {listed}. If a host was "
                 "replaced, first correct `members` in every node's configuration."
             )
+    if has_other_voters(manifest, members):
+        note(
+            "warning: the configuration lists other members or addresses than the cluster had at "
+            "the time of the backup. Unless you intend that, set this on every node, and then "
+            f"start or restart them: members = {json.dumps(manifest.voters.split(';'))}"
+        )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from coord.core.base.values import Ref
@@ -10,6 +10,8 @@ from coord.core.restore import RESTORE_LEVEL
 from coord.node.recovery.restore import restore
 from coord.node.recovery.seed import Target
 from coord.node.recovery.verify import check_level, checked_history, checked_values
+from coord.replication.membership import voters_setting
+from coord.replication.port import Member
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader
@@ -42,6 +44,11 @@ class _Backup:
 def level_after(manifest: Manifest) -> int:
     """Return the feature level of a cluster that is restored from this backup."""
     return max(manifest.level, RESTORE_LEVEL)
+
+
+def has_other_voters(manifest: Manifest, members: Iterable[Member]) -> bool:
+    """Return whether the backup records voters whose IDs or addresses differ from `members`."""
+    return manifest.voters not in ("", voters_setting(members))
 
 
 def restore_file(

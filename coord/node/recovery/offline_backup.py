@@ -16,6 +16,7 @@ from coord.node.recovery.history import history_items
 from coord.node.recovery.stopped import StoppedNode, open_stopped
 from coord.node.runtime.state_copy import StateCopy
 from coord.pb import backup_pb2 as pb
+from coord.replication.membership import voters_setting
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.locations import Location, open_destination
@@ -84,6 +85,7 @@ def _manifest(node: StoppedNode) -> pb.BackupManifest:
         source=DIRECTORY,
         max_age_ms=0 if node.is_complete else None,
         version=version("coord-store"),
+        voters=voters_setting(node.members),
     )
 
 

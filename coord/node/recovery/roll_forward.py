@@ -89,6 +89,7 @@ class _RollForward:
         self._route = route
         self._name = name
         self._base = route.period.backups[name].manifest
+        self._voters = self._base.voters  # as of the last piece that was read
         self._moment = moment
         self._progress = progress
         self._before_index = moment.before_index
@@ -146,6 +147,7 @@ class _RollForward:
                 cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
                 break
             if manifest.level > HIGHEST_LEVEL:
+            self._voters = manifest.voters
                 cause = f"the log continues with the newer rules of coord {manifest.version}"
                 break
             until_ms = moment.until_ms if piece.until_ms > moment.until_ms else NO_LIMIT
@@ -210,4 +212,5 @@ class _RollForward:
             source=QUORUM,
             max_age_ms=0,
             version=version("coord-store"),
+            voters=self._voters,
         )

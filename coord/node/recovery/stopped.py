@@ -25,6 +25,7 @@ from coord.node.runtime.failed_entry import NOT_BUGS, describe_failed_entry, rem
 from coord.node.runtime.gc import building
 from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
+from coord.replication.port import Member
 from coord.replication.recovery import recover_log
 from coord.storage.values.front import Values
 from coord.storage.values.node_store import NodeStore
@@ -70,6 +71,7 @@ class StoppedNode:
     logged_runs: Capture = field(repr=False)
     _store: NodeStore = field(repr=False)
     _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
+    members: tuple[Member, ...] = ()  # with addresses; () if only the configuration has them
 
     @property
     def is_complete(self) -> bool:
@@ -165,6 +167,7 @@ def _load(
             applied = _apply(machine, runs, index, command[1:])
             values.update((ref.key, stored) for ref, stored in applied.values)
     _, index, term = kept[-1]
+    members = _members(meta, later)
     return StoppedNode(
         Path(directory.path),
         directory.identity.cluster_id,
@@ -172,7 +175,8 @@ def _load(
         machine,
         index,
         term,
-        _voters(vote, meta, later),
+        _voters(vote, members),
+        members=members,
         was_voting=vote.join_state.standing is Standing.VOTES,
         dropped_entries=len(log.entries) - len(kept),
         logged_runs=runs,
@@ -207,9 +211,13 @@ def _apply(machine: Machine, runs: Capture, index: int, data: bytes) -> Applied:
     return applied
 
 
-def _voters(vote: Vote, snapshot: SnapshotMeta | None, later: list[Entry]) -> tuple[str, ...]:
+def _members(snapshot: SnapshotMeta | None, later: list[Entry]) -> tuple[Member, ...]:
     changes = [command[1:] for command, _, _ in later if command.startswith(MEMBERS)]
     encoded = changes[-1] if changes else snapshot.members if snapshot else b""
-    if not encoded:
+    return tuple(decode_members(encoded)) if encoded else ()
+
+
+def _voters(vote: Vote, members: tuple[Member, ...]) -> tuple[str, ...]:
+    if not members:
         return tuple(node_id for node_id, _ in vote.join_state.founders)
-    return tuple(member.node_id for member in decode_members(encoded) if not member.learner)
+    return tuple(member.node_id for member in members if not member.learner)

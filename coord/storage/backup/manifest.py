@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, field, fields
+from dataclasses import MISSING, asdict, field, fields
 from typing import Any, Final, TypeVar
 
 from coord.common.records import dataclass
@@ -33,6 +33,8 @@ class Manifest:
         max_age_ms: The state includes every write that was acknowledged at least this long before
             the backup began. None if that is unknown.
         version: The version of coord that produced the state.
+        voters: The voting members, each as "ID=PEER_ADDRESS,CLIENT_ADDRESS", separated by ";".
+            Empty if they are unknown.
     """
 
     cluster_id: str
@@ -45,6 +47,7 @@ class Manifest:
     source: str
     max_age_ms: int | None
     version: str
+    voters: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +94,9 @@ def from_object(kind: type[Described], values: dict[str, Any]) -> Described:
     """Return a manifest or a summary, ignoring fields that later builds add. Raises ValueError."""
     known: dict[str, Any] = {}
     for one in fields(kind):
-        value = known[one.name] = values.get(one.name)
+        value = known[one.name] = values.get(
+            one.name, None if one.default is MISSING else one.default
+        )
         is_in_range = not isinstance(value, int) or 0 <= value < _MAX_NUMBER
         if type(value) not in _TYPES[str(one.type)] or not is_in_range:
             raise ValueError(f"field {one.name} is missing or invalid")

@@ -20,6 +20,7 @@ from coord.node.runtime import errors
 from coord.node.runtime.state_copy import Pace, StateCopy
 from coord.pb import backup_pb2 as pb
 from coord.pb import cluster_pb2
+from coord.replication.membership import voters_setting
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
 
@@ -74,6 +75,7 @@ async def backup_parts(
         source="quorum" if is_current else "survivor",
         max_age_ms=0 if is_current else backend.replicator.age_ms(),
         version=VERSION,
+        voters=voters_setting(backend.replicator.status().members),
     )
     read = partial(_read_available, values) if skip_missing else values.read
     activity.running += 1
