@@ -57,6 +57,7 @@ from bench.scenarios.fleet import spread
 from bench.scenarios.frameworks import langgraph, one_file, typescript
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
+from bench.scenarios.recovery import continuous_backup
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
@@ -86,6 +87,8 @@ MAP = ("workflows", workflows.MAP, "of_plain")
 APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
 BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
 HISTORY_SEARCH = (history.SEARCH, history.slowest_row(1_000_000), "worst_ms")
+LOG_COST = (continuous_backup.COST, continuous_backup.CYCLE, "of_throughput")
+ROLL_FORWARD = (continuous_backup.ROLL_FORWARD, continuous_backup.LONG_LOG, "times_real_time")
 BACKUP_IDLE, BACKUP_BUSY, RESTORE = [(backup.NAME, row) for row in backup.rows(1_000_000)]
 SLOWEST_PAGE, OPEN_TABS = [(dashboard.NAME, row) for row in dashboard.rows(1_000_000)]
 FAN_OUT = Headline("1,000 watchers, events a second", "watches", watches.fan_out_row(1_000, 0))
@@ -392,6 +395,8 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Backup of 1,000,000 tasks: node growth", (*BACKUP_IDLE, "node_growth_mb"), 32, "MB"),
     _value(0, "Backup of 1,000,000 tasks: command", (*BACKUP_IDLE, "command_mb"), 100, "MB"),
     _value(0, "Restore of 1,000,000 tasks", (*RESTORE, "seconds"), 30, "s"),
+    _value(0, "Throughput with continuous backup", LOG_COST, 0.95, "x", at_most=False),
+    _value(0, "Rolling forward, times real time", ROLL_FORWARD, 10, "x", at_most=False),
     _value(0, "Slowest dashboard page, 1,000,000 tasks", (*SLOWEST_PAGE, "max_ms"), 1_000, "ms"),
     _value(
         0, "Throughput with ten open tabs", (*OPEN_TABS, "of_throughput"), 0.95, "x", at_most=False

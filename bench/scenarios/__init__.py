@@ -42,6 +42,7 @@ from bench.scenarios.fleet import spread, workers
 from bench.scenarios.frameworks import langgraph, one_file, typescript
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
+from bench.scenarios.recovery import continuous_backup
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
@@ -76,6 +77,7 @@ SCENARIOS: dict[str, Scenario] = {
         sustained.SCENARIO,
         *big_state.SCENARIOS,
         backup.SCENARIO,
+        *continuous_backup.SCENARIOS,
         *history.SCENARIOS,
         dashboard.SCENARIO,
         agents.SCENARIO,
@@ -98,6 +100,13 @@ SCENARIOS: dict[str, Scenario] = {
     )
 }
 # Scenarios that run only if they are named, because they take many minutes or hours.
-LONG = (steady.NAME, steady.SHORT, starved.NAME, slow_leader.NAME)
+LONG = (
+    steady.NAME,
+    steady.SHORT,
+    starved.NAME,
+    slow_leader.NAME,
+    continuous_backup.COST,
+    continuous_backup.ROLL_FORWARD,
+)
 # Short scenarios that a change is most likely to break.
 QUICK = ("floor", "cycle", "batch", "commit", "unary", "lock")

@@ -44,7 +44,7 @@ def rows(tasks: int) -> tuple[str, str, str]:
     return f"{tasks:,} tasks, idle", f"{tasks:,} tasks, under load", f"{tasks:,} tasks, restore"
 
 
-def _coord(*arguments: str, sample: Callable[[int], None] = lambda pid: None) -> Any:
+def run_coord(*arguments: str, sample: Callable[[int], None] = lambda pid: None) -> Any:
     """Run a command and return its JSON output. `sample` gets its process ID while it runs."""
     argv = [sys.executable, "-m", "coord.cli", *arguments, "-o", "json"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
@@ -61,7 +61,9 @@ def _coord(*arguments: str, sample: Callable[[int], None] = lambda pid: None) ->
 
 
 def _create(cluster: ProbedCluster, directory: Path, **options: Any) -> Any:
-    return _coord("backup", "create", str(directory), "--endpoints", cluster.endpoints, **options)
+    return run_coord(
+        "backup", "create", str(directory), "--endpoints", cluster.endpoints, **options
+    )
 
 
 def _idle(cluster: ProbedCluster, directory: Path) -> tuple[str, Metrics]:
@@ -129,7 +131,7 @@ async def _restore(cluster: ProbedCluster, path: str, tasks: int) -> Metrics:
     for node in cluster.nodes:
         shutil.rmtree(node.folder / "data")
         began = time.monotonic()
-        _coord("backup", "restore", path, "--config", str(node.folder / "node.toml"))
+        run_coord("backup", "restore", path, "--config", str(node.folder / "node.toml"))
         commands.append(time.monotonic() - began)
     began = time.monotonic()
     cluster.start_all()

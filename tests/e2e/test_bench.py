@@ -189,6 +189,15 @@ def test_agent_runs_and_their_storage_are_measured(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_continuous_backup_is_measured(tmp_path: Path) -> None:
+    short_trials = ("--nodes", "1", "--duration", "0.2")
+    found = medians(tmp_path, "--scenario", "backup-log-cost,roll-forward", *short_trials)
+    (cost,), (short, long) = found["backup-log-cost"], found["roll-forward"]
+    assert long["entries"] > short["entries"]
+    assert min(cost["of_throughput"], long["log_mb_per_hour"], long["memory_of_short"]) > 0
+
+
+@pytest.mark.long
 def test_blobs_are_measured(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "blobs")["blobs"]
     assert [row["upload_mb_s"] > 0 < row["download_mb_s"] for row in found] == [True] * 2

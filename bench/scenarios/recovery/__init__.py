@@ -1,0 +1,1 @@
+"""Scenarios that measure what it costs to be able to restore a cluster."""
