@@ -147,9 +147,9 @@ class _RollForward:
                 cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
                 break
             if manifest.level > HIGHEST_LEVEL:
-            self._voters = manifest.voters
                 cause = f"the log continues with the newer rules of coord {manifest.version}"
                 break
+            self._voters = manifest.voters
             until_ms = moment.until_ms if piece.until_ms > moment.until_ms else NO_LIMIT
             if not self._apply_entries(replay, entries, until_ms):
                 return
