@@ -327,10 +327,12 @@ class Tries:
 
         # The handler does not expect to wait here, so no other task may take its concurrency key.
         run.waiting_begins()
-        keeps_files = due_ms is not None and self._keeps_files(due_ms - run.waits.now_ms())
+        is_backoff = self._own_wait is None  # the wait for a budget has no known end
+        left_ms = math.inf if due_ms is None else due_ms - run.waits.now_ms()
+        keeps_files = is_backoff and self._keeps_files(left_ms)
 
         def stays() -> bool:  # no timer resumes a task that waits for a hard budget
-            return keeps_files or (self._own_wait is not None and run.waits.has_timer)
+            return keeps_files or (not is_backoff and run.waits.has_timer)
 
         run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout, stays))
         try:
