@@ -13,9 +13,10 @@ import asyncio
 import contextlib
 import json
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import filterfalse
 from typing import Any, Final, NamedTuple, Protocol
 
 from agentnode.base.held import HeldTask
@@ -35,6 +36,7 @@ from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.common import clock
 
+FULL_PAUSE_LEVEL: Final = 13  # a pause also stops graphs and the receipt of messages
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
 _QUESTION: Final = "$question:"  # see `coord.core.events.of_tasks`
@@ -250,7 +252,15 @@ class Waits:
         elif grace_s > 0:
             await self._nap(grace_s)
         elif not await self._handler.release_locks(suspends=True):
-            await self._suspend(briefly=needs_worker or any(one.is_pause for one in self._pending))
+            await self._suspend(briefly=needs_worker or any(map(self._is_held, self._pending)))
+
+    def _is_held(self, wait: Pending) -> bool:
+        """Return whether a wait cannot end before the task's pause does."""
+        holds_mail = self._held.is_paused and self._held.claim.feature_level >= FULL_PAUSE_LEVEL
+        return wait.is_pause or (holds_mail and bool(wait.mailbox))
+
+    def _not_held(self) -> Iterable[Pending]:
+        return filterfalse(self._is_held, self._pending) if self._held.is_paused else self._pending
 
     def _has_timeout(self) -> bool:
         found = timeouts.has_sleeping_task(self._handler.branches) or any(
@@ -273,7 +283,7 @@ class Waits:
                 if name in wait.signals:
                     return wait, spare
         now_ms, due = self.now_ms(), []
-        for wait in self._pending:
+        for wait in self._not_held():
             signal = self._signal_for(wait)
             if signal is not None:
                 due.append((self._arrival_ms(signal), signal.number, wait, signal))
@@ -362,7 +372,7 @@ class Waits:
 
     async def _receive(self) -> bool:
         """Try to end the first wait whose mailbox may have a message. Return False without one."""
-        waits = [wait for wait in self._pending if wait.has_mail is not False and wait.mailbox]
+        waits = [wait for wait in self._not_held() if wait.has_mail is not False and wait.mailbox]
         if len({wait.mailbox for wait in waits if wait.has_mail is None}) > 1:
             await self._read_mailboxes()
         elif waits:
@@ -385,7 +395,7 @@ class Waits:
 
     async def _read_mailboxes(self) -> bool:
         """Find out which mailboxes have a message. Return whether any has."""
-        waits = [wait for wait in self._pending if wait.mailbox]
+        waits = [wait for wait in self._not_held() if wait.mailbox]
         if not waits:
             return False
         calls = MessageCalls(self._services.client())
@@ -470,7 +480,7 @@ class Waits:
 
     def _left_ms(self) -> int | None:
         """Return the time until the first deadline, which is at least 1."""
-        deadlines = [wait.deadline_ms for wait in self._pending if wait.deadline_ms is not None]
+        deadlines = [wait.deadline_ms for wait in self._not_held() if wait.deadline_ms is not None]
         return max(1, math.ceil(min(deadlines) - self.now_ms() - 1e-3)) if deadlines else None
 
     # ---- suspension
@@ -494,7 +504,7 @@ class Waits:
             names = list(dict.fromkeys(name for wait in waits for name in wait.signals))
             names.sort(key=_rank if len(names) > _MAX_NAMES else _is_no_mailbox)
             left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
-            if briefly:
+            if briefly or any(map(self._is_held, waits)):  # a pause may have begun meanwhile
                 # Without a key, a replay would look for a wait of the handler at this point.
                 key, left_ms = f"{BACKOFF_KEY}pause;{self._held.claim.fencing_token}", 1
                 request = Suspension(key, (), left_ms, keep_concurrency=True)

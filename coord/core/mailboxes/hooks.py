@@ -7,7 +7,7 @@ from coord.core.base.bounds import check_items, invalid, validate_name
 from coord.core.base.context import Context
 from coord.core.base.refusal import Reason, Rejected, denied, refuse
 from coord.core.base.sentences import Values
-from coord.core.mailboxes import instances, succession
+from coord.core.mailboxes import instances, pausing, succession
 from coord.core.mailboxes.restart import restart_task
 from coord.core.mailboxes.state import MailboxTables
 from coord.core.mailboxes.storing import check_messages, store_messages
@@ -89,8 +89,13 @@ class Hooks:
         return refused
 
     def ended(self, ctx: Context, task: Task) -> None:
+        if self._tables.tasks.family.controls.pauses.size:
+            pausing.instance_ended(ctx, self._tables, task)
         if task.state is not COMPLETED and ctx.level >= RECOVERY_LEVEL:
             instances.task_ended(ctx, self._tables, task)
+
+    def resume_agent(self, ctx: Context, serial: int) -> bool:
+        return pausing.resume_agent(ctx, self._tables, serial)
 
     def purged(self, serial: int) -> None:
         if serial in self._tables.failed:

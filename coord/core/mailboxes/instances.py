@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
+from coord.core.mailboxes.pausing import inherit_pause
 from coord.core.mailboxes.requests import fail_request, short_error
 from coord.core.mailboxes.saving import drop_state, save_state
 from coord.core.mailboxes.state import Agent, Mailbox, MailboxTables, topic_of
@@ -51,6 +52,7 @@ def adopt(ctx: Context, tables: MailboxTables, name: Name, task: Task) -> None:
     mailbox = row_for_edit(tables, name)
     mailbox.instance, mailbox.was_deleted = task.serial, False
     drop_state(ctx, tables, name)
+    inherit_pause(ctx, tables, name)
 
 
 def current_version(tables: MailboxTables, name: Name) -> int:

@@ -39,7 +39,13 @@ def check(state: State) -> None:
     for name, mailbox in tables.mailboxes.items():
         due_ms = timers.deadline_of(MAILBOX_TIMER, name) or 0
         invariant(due_ms == mailbox.check_at_ms, "timer of a mailbox", name)
-        invariant(bool(due_ms or instance_of(tables, name)), "an idle mailbox has no row", name)
+        instance = instance_of(tables, name)
+        invariant(bool(due_ms or instance or mailbox.paused_by), "an idle mailbox has no row", name)
+        if instance and mailbox.paused_by:
+            is_paused = instance in tables.tasks.family.controls.pauses
+            invariant(is_paused, "an instance inherits the pause of its agent", name)
+    paused = {one.paused_by: name for name, one in tables.mailboxes.items() if one.paused_by}
+    invariant(paused == tables.paused, "index of paused agents", paused)
     size = len(tables.members) * MEMBER_BYTES
     for name, agent in tables.agents.items():
         size += agent_size(agent)

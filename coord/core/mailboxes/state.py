@@ -42,12 +42,13 @@ class Mailbox:
     """`instance` is the agent's latest task, or 0. `misses` counts the instances started since one
     received a message. `check_at_ms` is the time of a postponed look, or 0. `was_deleted` means
     that the instance began before the mailbox was deleted, so its state must not outlive its turn.
-    """
+    For `paused_by`, see `coord.core.mailboxes.pausing`."""
 
     instance: int = 0
     misses: int = 0
     check_at_ms: int = 0
     was_deleted: bool = False
+    paused_by: int = 0
 
 
 class SavedState(NamedTuple):
@@ -96,6 +97,7 @@ class MailboxTables:
         "journals",
         "mailboxes",
         "members",
+        "paused",
         "requests",
         "saved",
         "size",
@@ -120,6 +122,7 @@ class MailboxTables:
         # The dead and cancelled instances whose messages became dead letters, with that revision.
         self.failed: Table[int, int] = Table("mailbox_failures", _failed_row, _failed_in, 1067)
         # ---- derived
+        self.paused: dict[int, Name] = {}  # the mailboxes, by their `paused_by`
         self.size = 0  # in bytes, without `mailboxes` and `failed`
 
     def tables(self) -> list[Table[Any, Any]]:
@@ -190,6 +193,8 @@ def request_size(request: Request) -> int:
 def rebuild(ctx: Context, tables: MailboxTables) -> None:
     """Derive the sizes, the timers and the index of waiting tasks."""
     for name, mailbox in tables.mailboxes.items():
+        if mailbox.paused_by:
+            tables.paused[mailbox.paused_by] = name
         if mailbox.check_at_ms:
             ctx.timers.arm(MAILBOX_TIMER, name, mailbox.check_at_ms)
     for name, agent in tables.agents.items():
@@ -216,6 +221,8 @@ def rebuild(ctx: Context, tables: MailboxTables) -> None:
 
 def _mailbox_row(name: Name, one: Mailbox) -> Row:
     row = (*name, one.instance, one.misses, one.check_at_ms)
+    if one.paused_by:
+        return (*row, one.was_deleted, one.paused_by)
     return (*row, True) if one.was_deleted else row
 
 

@@ -26,6 +26,7 @@ from coord.core.mailboxes.instances import (
     own_receipts,
     record_failure,
 )
+from coord.core.mailboxes.pausing import pause_to_keep, remember
 from coord.core.mailboxes.saving import drop_state
 from coord.core.mailboxes.state import Agent, MailboxTables, topic_of
 from coord.core.mailboxes.turns import Receipt, count_scan, has_acted, receipts, state_version
@@ -160,9 +161,12 @@ def _only_waits(tables: MailboxTables, name: Name, task: Task) -> bool:
 
 
 def _retire(ctx: Context, tables: MailboxTables, task: Task, reason: str) -> None:
-    tasks = tables.tasks
+    """Cancel a task. Unlike a cancellation by an operator, this leaves its agent paused."""
+    tasks, pause = tables.tasks, pause_to_keep(ctx, tables, task)
     note_error(tasks.tasks.edit(task.serial), reason)
     cancel(ctx, tasks, tasks.queues.edit(task.queue), task)
+    if pause is not None:
+        remember(tables, *pause)
 
 
 def _line(tables: MailboxTables, name: Name, queue_name: Name) -> Line:
@@ -176,6 +180,8 @@ def review(ctx: Context, tables: MailboxTables, name: Name, agent: Agent | None)
     last = None if mailbox is None else tasks.get(mailbox.instance)
     if topic_of(name) not in tables.topics.topics:
         drop_state(ctx, tables, name)
+        if mailbox is not None and mailbox.paused_by:
+            remember(tables, name, 0)
         if last is not None:
             tables.mailboxes.edit(name).was_deleted = True
     if last is not None and tables.mailboxes[name].was_deleted and _only_waits(tables, name, last):

@@ -18,6 +18,7 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.mailboxes.identity import with_identity
 from coord.core.mailboxes.instances import agent_of, instance_of, row_for_edit
+from coord.core.mailboxes.pausing import inherit_pause
 from coord.core.mailboxes.rights import check_author
 from coord.core.mailboxes.saving import restore_state
 from coord.core.mailboxes.state import (
@@ -74,7 +75,7 @@ def _look(ctx: Context, tables: MailboxTables, name: Name, *, by_timer: bool) ->
         elif _has_message(ctx, tables, name):
             _deliver(ctx, tables, name, agent, by_timer)
     mailbox = tables.mailboxes.get(name)
-    if mailbox is not None and not mailbox.check_at_ms and not instance_of(tables, name):
+    if mailbox and not (mailbox.check_at_ms or mailbox.paused_by or instance_of(tables, name)):
         tables.mailboxes.remove(name)
 
 
@@ -161,6 +162,7 @@ def _start(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> Non
         mailbox.instance, mailbox.was_deleted = submitted.tasks[0][1], False
         mailbox.misses += 1
         restore_state(ctx, tables, name, mailbox.instance)
+        inherit_pause(ctx, tables, name)
 
 
 def _postpone(ctx: Context, tables: MailboxTables, name: Name, delay_ms: int) -> None:

@@ -32,6 +32,8 @@ REPLY: Final = "$reply:"
 FAILED_REPLY: Final = REPLY + "failed:"
 """The same for its failure. This has its own name so that no older worker takes it for a reply."""
 
+AGENT_PAUSE_LEVEL: Final = 13
+"""From this level on, the pause of an agent's instance applies to its successors."""
 
 QUESTION: Final = "$question:"
 """Followed by a signal, this says that a person's answer is awaited: see `coord.core.events`."""
@@ -81,6 +83,11 @@ class MailHooks(Protocol):
 
     def ended(self, ctx: Context, task: Task) -> None:
         """Settle the requests, messages and state of a task that is entering a final state."""
+        ...
+
+    def resume_agent(self, ctx: Context, serial: int) -> bool:
+        """End the pause that an agent has kept from this task, which may have been purged, or has
+        passed on to it. Return whether there was one."""
         ...
 
     def purged(self, serial: int) -> None:
