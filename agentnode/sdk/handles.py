@@ -170,7 +170,7 @@ class Handle(Generic[R]):
     async def resume(self) -> TaskState:
         """End the task's pause, if it has one, and return its state."""
         client = await self._connections.client()
-        return await client.tasks._latest.call(self.task_id, client.tasks.resume)
+        return await client.tasks._latest.resume(self.task_id, client.tasks.resume)
 
     async def cancel(self, reason: str = "") -> TaskState:
         """Cancel the task and return its state. If its handler is running, it is cancelled too."""

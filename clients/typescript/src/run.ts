@@ -1,7 +1,7 @@
 /** A caller's handle on a task. */
 
 import { randomUUID } from "node:crypto";
-import { TimeoutError } from "./errors.js";
+import { TimeoutError, hasReason } from "./errors.js";
 import { type OutputEvent, follow } from "./follow.js";
 import { resultOf } from "./outcome.js";
 import * as pb from "./protocol.js";
@@ -10,7 +10,7 @@ import { checkOptions, duration, fromJson, toJson } from "./values.js";
 
 const POLL_MS = 10_000;
 
-/** If a later submit replaces a debounced task, all methods but `decide`, `pause` and `resume` reach its successor. */
+/** If a later submit replaces a debounced task, all methods but `decide` reach its successor. */
 export class Run<Out = unknown> {
   readonly id: string;
   readonly #sessions: Sessions;
@@ -60,11 +60,33 @@ export class Run<Out = unknown> {
 
   /** Lets the running steps of the task and its descendants finish, and starts nothing new until `resume`. */
   async pause(): Promise<void> {
-    await this.#sessions.write(pb.Tasks.method.pause, { taskId: this.id });
+    for (let taskId = this.id; ;) {
+      try {
+        await this.#sessions.write(pb.Tasks.method.pause, { taskId });
+        return;
+      } catch (error) {
+        taskId = hasReason(error, "TASK_FINISHED") ? await this.#successorOf(taskId) : "";
+        if (!taskId) throw error;
+      }
+    }
   }
 
   async resume(): Promise<void> {
-    await this.#sessions.write(pb.Tasks.method.pause, { taskId: this.id, resume: true });
+    for (let taskId = this.id; taskId;) {
+      const { state } = await this.#sessions.write(pb.Tasks.method.pause, { taskId, resume: true });
+      taskId = state === pb.TaskState.CANCELLED ? await this.#successorOf(taskId) : "";
+    }
+  }
+
+  /** Returns the ID of the task that has replaced a debounced one, or "" if none is visible. */
+  async #successorOf(taskId: string): Promise<string> {
+    try {
+      const request = { taskIds: [taskId], omitPayload: true, acceptPointers: true };
+      return (await this.#sessions.transport.call(pb.Tasks.method.wait, request)).tasks[0]?.mergedInto ?? "";
+    } catch (error) {
+      if (hasReason(error, "PERMISSION_DENIED")) return "";
+      throw error;
+    }
   }
 
   /** Yields what the handler emits, until the task has finished in any way. */

@@ -140,7 +140,9 @@ const handlers = {
   async direct(_, [signalled, cancelled]) {
     await client.run(cancelled).cancel();
     const run = client.run(signalled);
+    await run.pause();
     await run.signal("go", 7);
+    await run.resume();
     const heard = [];
     for await (const event of run.stream()) heard.push(event.data);
     return [heard, await run.result()];

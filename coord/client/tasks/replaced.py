@@ -112,6 +112,13 @@ class LatestTasks:
         write = partial(self._write, CANCEL_TASK, {"reason": reason})
         return TaskState((await self.call(task_id, write)).state)
 
+    async def resume(self, task_id: str, send: Callable[[str], Awaitable[TaskState]]) -> TaskState:
+        """Like `call`, for a resume, which a replaced task accepts without an error."""
+        while True:
+            state = await send(task_id)
+            if state is not TaskState.CANCELLED or not (task_id := await self._successor(task_id)):
+                return state
+
     async def call(self, task_id: str, send: Callable[[str], Awaitable[_T]]) -> _T:
         """Call `send` with the ID of a task, and with that of its successor if it was replaced."""
         while True:

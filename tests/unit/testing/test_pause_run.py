@@ -5,7 +5,7 @@ import weakref
 
 import pytest
 
-from agentnode import Agent, Context, Retry, TaskContext
+from agentnode import Agent, Context, Debounce, Retry, TaskContext, key
 from coord.client import CoordError, TaskState
 from coord.testing import replay
 from tests.support.deployments import checked_cluster
@@ -238,3 +238,81 @@ async def test_a_paused_run_and_its_pending_cleanup_replay_locally(strict, tmp_p
                 f"coord task export {task.task_id} --out {file}"
             )
             await replay(agent, file)
+
+
+async def test_the_handle_of_a_replaced_task_resumes_its_successor(cluster):
+    agent = Agent(strict=True)
+
+    @agent.task(debounce=Debounce(key("page"), quiet_ms=5_000))
+    async def index(page: str, text: str) -> str:
+        return text
+
+    cluster.work(agent)
+    first, _ = [await index.submit("home", text) for text in ("draft", "final")]
+    await first.pause()
+    await cluster.advance(60)
+    assert await first.status() is TaskState.SUSPENDED
+    await first.resume()
+    assert await first.result(timeout_ms=60_000) == "final"
+
+
+async def test_the_handle_of_a_purged_run_resumes_its_descendants(cluster):
+    agent, run, log = application()
+
+    @agent.task(retention_ms=1_000)
+    async def launch(ctx: Context) -> None:
+        await ctx.start(run, "steps")
+        await asyncio.sleep(2)
+
+    cluster.work(agent)
+    handle = await launch.submit()
+    await cluster.advance(1)
+    await handle.pause()
+    await cluster.advance(60)
+    assert (log, len(await cluster.client.tasks.list("q"))) == (["a"], 1)
+    await handle.resume()
+    await cluster.advance(60)
+    assert log == ["a", "b"]
+
+
+@both_rules
+@pytest.mark.parametrize("pause_s", [10, 60])
+async def test_a_pending_receive_neither_ends_nor_times_out(cluster, strict, pause_s):
+    agent, taken = Agent(strict=strict), set()
+
+    @agent.task(max_attempts=1)
+    async def listen(ctx: Context) -> None:
+        async def receive() -> None:
+            taken.add(await ctx.receive("inbox", timeout_ms=5_000))
+
+        await asyncio.gather(receive(), ctx.step(asyncio.sleep, 20))
+
+    cluster.work(agent)
+    handle = await listen.submit()
+    await cluster.advance(1)
+    await handle.pause()
+    await cluster.client.mailboxes.send("inbox", "hello")
+    await cluster.advance(pause_s)
+    assert not taken
+    await handle.resume()
+    await handle.result()
+    assert taken == {"hello"}
+
+
+async def test_cancelling_an_instance_ends_the_pause_of_its_agent():
+    agent = Agent(strict=True)
+
+    @agent.mailbox("desk")
+    async def desk(ctx: Context) -> None:
+        await ctx.step(asyncio.sleep, await ctx.receive())
+
+    async with checked_cluster() as cluster:
+        tasks = cluster.client.tasks
+        cluster.work(agent)
+        for action in tasks.pause, tasks.cancel:
+            await cluster.client.mailboxes.send("desk/ann", 5)
+            await cluster.advance(1)
+            await action((await tasks.list())[-1].task_id)
+            await cluster.advance(10)
+        states = [one.state.name for one in await tasks.list()]
+        assert states == ["COMPLETED", "CANCELLED", "COMPLETED"]
