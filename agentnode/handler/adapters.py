@@ -29,7 +29,9 @@ from agentnode.interpreter.source import definition_of
 from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
 from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.execution.scope import Scope
 from agentnode.replay.execution.scope import current_step as current_step  # noqa: PLC0414
+from agentnode.replay.execution.waits import FULL_PAUSE_LEVEL
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import aside_key
 from agentnode.replay.journal.inputs.capture import Describe as Describe  # noqa: PLC0414
@@ -167,6 +169,14 @@ def note_framework(ctx: BaseContext, *packages: str) -> None:
     cannot continue then parks immediately, rather than after several replays have waited."""
     if isinstance(ctx._run.rules, StrictRules):
         ctx._run.rules.branches.frameworks.update(packages)
+
+
+def should_end_for_pause(ctx: BaseContext, step: Scope | None) -> bool:
+    """Return whether a step that a framework can continue in another step should end now. That is
+    pointless inside an outer step, which must finish."""
+    if step is None or not (ctx._held.is_paused and has_level(ctx, FULL_PAUSE_LEVEL)):
+        return False
+    return step.outer is None or not step.outer.running
 
 
 def resume_by_node(ctx: BaseContext, current_node: CurrentNode) -> None:

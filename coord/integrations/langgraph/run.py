@@ -1,8 +1,8 @@
 """Running a graph as a task.
 
-A run consists of turns, each of which lasts until the graph ends or is interrupted. A turn is a
-step of the task, so a restarted handler sees the same questions and the same result. Within a turn,
-the checkpoints say where to continue."""
+A run consists of turns, each of which lasts until the graph ends, is interrupted or is paused.
+A turn is a step of the task, so a restarted handler sees the same questions and the same result.
+Within a turn, the checkpoints say where to continue."""
 
 from __future__ import annotations
 
@@ -47,6 +47,7 @@ from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionErr
 from coord.integrations.langgraph.files import continue_files, guard_files
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
 from coord.integrations.langgraph.nodes import current_node
+from coord.integrations.langgraph.pausing import GraphPausedError, PauseGate
 from coord.integrations.langgraph.prompts import PromptRecorder
 from coord.integrations.langgraph.saver import CoordSaver
 from coord.integrations.langgraph.serializer import DeclaredSerializer
@@ -113,9 +114,7 @@ async def run_graph(
         )
     check = partial(warn_of_state, ctx, home="the graph's state")
     graph, code = _checked(graph), fingerprint_of(graph, source_of(ctx), check)
-    modes = [stream_mode] if isinstance(stream_mode, str) else list(stream_mode)
-    if not set(modes) <= set(known_modes := get_args(StreamMode)):
-        raise PermanentError(f"stream_mode must be among {known_modes}, not {stream_mode!r}")
+    modes = _checked_modes(stream_mode)
     given = dict((config or {}).get("configurable") or {})
     if given.get("checkpoint_id"):
         raise PermanentError(
@@ -152,7 +151,9 @@ async def run_graph(
         with distinct_steps(ctx):
             function = with_input(run.turn, "langgraph", partial(run.input_of_turn, answers))
             turn = await ctx.step(function, answers, key=f"langgraph/{run.id}/{run.turns}")
-        run.turns += 1
+        run.turns, run.was_paused = run.turns + 1, "paused" in turn
+        if run.was_paused:  # the next turn waits for the resume, and may still need the answers
+            continue
         if not turn["interrupts"]:
             if named is None and not is_offline(ctx):
                 await saver.adelete_thread(thread)
@@ -178,6 +179,13 @@ def _copied(value: Any, *, ids: bool = True) -> Any:
         if isinstance(one, BaseMessage) and "id" not in one.model_fields_set:
             one.id = None
     return value
+
+
+def _checked_modes(stream_mode: str | Sequence[str]) -> list[str]:
+    modes = [stream_mode] if isinstance(stream_mode, str) else list(stream_mode)
+    if not set(modes) <= set(known_modes := get_args(StreamMode)):
+        raise PermanentError(f"stream_mode must be among {known_modes}, not {stream_mode!r}")
+    return modes
 
 
 def _checked(graph: Any) -> Any:
@@ -216,6 +224,7 @@ class _Run:
     code: Fingerprint
     owns_thread: bool
     turns: int = 0
+    was_paused: bool = False  # the last turn
     asking_code: Fingerprint | None = None  # that of the last turn; release 0.3.0 recorded none
     questions: dict[str, Any] = field(default_factory=dict)  # as last shown, by interrupt ID
 
@@ -235,6 +244,9 @@ class _Run:
         guarded = replace(self, graph=guard_files(self.ctx, self.graph, self.id))
         try:
             return await guarded._turn(answers)
+        except GraphPausedError:
+            # No "interrupts": an older worker would take an empty list for the graph's end.
+            return {"paused": True}
         except AttributeError as error:
             if error.name != "_put_checkpoint_fut":
                 raise
@@ -298,7 +310,7 @@ class _Run:
             for key, one in recorded_steps(self.ctx)
             if key.removeprefix(prefix).isdigit() and key.startswith(prefix)
         ]
-        last = json.loads(turns[-1]) if turns else {}
+        last: Any = next((one for one in map(json.loads, turns[::-1]) if "paused" not in one), {})
         if not last.get("interrupts") or last.get("code") == self.code:
             return ""
         return "the graph has changed, and only running it shows whether it keeps its interrupt"
@@ -310,7 +322,7 @@ class _Run:
         if latest is not None and latest.metadata.get(_RUN) == self.id:
             return True
         if latest is not None and latest.checkpoint["id"] == self.start:
-            return self.turns > 0  # a run that continues a thread may be interrupted in place
+            return bool(self.questions)  # a run that continues a thread may be interrupted in place
         if not self.turns:
             own = saver.alist(_latest_of(self.thread), filter={_RUN: self.id}, limit=1)
             if not [one async for one in own]:
@@ -364,7 +376,7 @@ class _Run:
             return await self._invoke(None)
         state = await self.graph.aget_state(_latest_of(self.thread))
         pending = {one.id for one in state.interrupts}
-        if self.ctx.attempt > 1 or any(task.error for task in state.tasks):
+        if self.ctx.attempt > 1 or self.was_paused or any(task.error for task in state.tasks):
             # A node may have taken its answer and then failed. LangGraph would use the same answer
             # for its next interrupt too, so see which ones the graph still asks for.
             output, interrupts = await self._invoke(None)
@@ -384,11 +396,16 @@ class _Run:
 
     async def _invoke(self, given: Any) -> tuple[Any, dict[str, Any]]:
         """Run the graph until it stops. Return its output, and its interrupts by ID."""
+        with PauseGate(self.ctx, self.graph.checkpointer, self.thread) as gate:
+            return await self._stream(given, gate)
+
+    async def _stream(self, given: Any, gate: PauseGate) -> tuple[Any, dict[str, Any]]:
         output, interrupts = None, {}
         needed = ["values", "updates", *(["messages"] if self.stream else [])]
         async for namespace, mode, data in self.graph.astream(
             given,
-            merge_configs(self.config, {"metadata": {_RUN: self.id}}),
+            merge_configs(self.config, {"metadata": {_RUN: self.id}, "callbacks": gate.callbacks}),
+            control=gate.control,
             context=self.context,
             stream_mode=sorted({*needed, *self.modes}),
             output_keys=self.graph.output_channels,

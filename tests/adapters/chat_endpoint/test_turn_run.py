@@ -203,3 +203,18 @@ async def test_sweep_of_crashes(framework):
         assert (await site.decide(True)).shown == BOUGHT
 
     assert await crash_everywhere(scenario) > 10
+
+
+@each_framework
+async def test_a_paused_turn_calls_no_model_and_keeps_its_text(cluster, framework):
+    shop, tasks = Shop(cluster, framework), cluster.client.tasks
+    call = shop.site.say("tea")
+    await call.sees("Let ")
+    (turn,) = await tasks.list()
+    await tasks.pause(turn.task_id)
+    await cluster.advance(60)
+    assert (len(shop.prompts), (await tasks.get(turn.task_id)).state.name) == (1, "SUSPENDED")
+    await tasks.resume(turn.task_id)
+    assert (await call).shown == ASKED
+    assert (await shop.site.decide(True)).shown == BOUGHT
+    assert len(shop.prompts) == 3
