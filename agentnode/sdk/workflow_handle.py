@@ -203,7 +203,7 @@ class WorkflowHandle(Generic[R]):
         return await workflows.decide(self.workflow_id, node, approve=approve, answer=data, by=by)
 
     async def pause(self, reason: str = "") -> WorkflowState:
-        """Pause the workflow. Running tasks continue, but nothing new starts until `resume`."""
+        """Pause the workflow. Running tasks continue, but no new node starts until `resume`."""
         return await (await self._workflows()).pause(self.workflow_id, reason)
 
     async def resume(self, reason: str = "") -> WorkflowState:

@@ -85,7 +85,7 @@ class Workflows:
     def pause(
         self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
-        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
+        """Pause a workflow. Running tasks continue, but no new node starts until `resume`."""
         return self._loop.run(self._inner.pause(workflow_id, reason, timeout_ms=timeout_ms))
 
     def resume(

@@ -34,7 +34,7 @@ class Controls(StoredDefinitions):
     async def pause(
         self, workflow_id: str, reason: str = "", *, timeout_ms: Duration | None = None
     ) -> WorkflowState:
-        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
+        """Pause a workflow. Running tasks continue, but no new node starts until `resume`."""
         return await self._control(workflow_id, pb.WORKFLOW_CONTROL_PAUSE, reason, 0, timeout_ms)
 
     async def resume(
