@@ -53,6 +53,7 @@ R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
 CHILDREN_LEVEL: Final = 8
+_AWAITED_LEVEL: Final = 13
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
 _ABANDONED: Final = "its parent has cancelled the call"
 _cancellations: Final[set[asyncio.Task[None]]] = set()
@@ -78,6 +79,13 @@ class ChildCall(Generic[R]):
         self._failure: Exception | None = None  # for the next `result`
         self._is_refused = False  # the cluster has said in this run that no retry is due
         self._settling = asyncio.Lock()  # one signal ends one wait
+        self._blocks: tuple[int, ...] | None = None  # None unless locks wait for it
+
+    def make_locks_wait(self) -> None:
+        """Make the locks around the calling code wait for the child. Call this before `start`."""
+        locks = self._run.locks
+        if self._run.held.claim.feature_level >= _AWAITED_LEVEL:
+            self._blocks = () if locks is None else locks.numbers_around()
 
     async def start(self, origin: Origin) -> None:
         """Create the child, unless an earlier run has done so."""
@@ -172,7 +180,7 @@ class ChildCall(Generic[R]):
         """Replace a child of this fork's source that was purged before anyone read its result.
         This waits until the result is needed, because the child's work is repeated."""
         other = ChildCall(self._run, self.kind, self._on_loop)
-        other._submitting = self._submitting
+        other._submitting, other._blocks = self._submitting, self._blocks
         await other.start(self._run.origin())
         self.ids, self._token, self._calls = other.ids, other._token, other._calls
         self._signalled = False
@@ -285,7 +293,13 @@ class ChildCall(Generic[R]):
         return await self._run.around_child(self.kind.name, partial(self._request, copy=copy))
 
     def _parent(self) -> Parent:
-        return Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
+        return Parent(
+            *self._run.held.key,
+            called=True,
+            hedged=self.kind.hedge_after_ms > 0,
+            awaited=self._blocks is not None,
+            lock_blocks=self._blocks or (),
+        )
 
     async def _request(self, baggage: str, *, copy: bool) -> str:
         token = f"{self._token}-copy" if copy else self._token

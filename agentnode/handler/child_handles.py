@@ -130,6 +130,7 @@ async def start(run: Run, origin: Origin, kind: ChildKind[R]) -> ChildHandle[R]:
 async def call(run: Run, origin: Origin, kind: ChildKind[R]) -> R:
     """Start a child, and return its result."""
     child = _child(run, kind, None)
+    child.make_locks_wait()
     try:
         await child.start(origin)
         return await child.result(None, keep_concurrency=False)
@@ -143,6 +144,14 @@ def start_blocking(run: Run, kind: ChildKind[R], on_loop: OnLoop) -> BlockingChi
     child = _child(run, kind, on_loop)
     blocking(child.start(run.origin()))
     return BlockingChildHandle(child)
+
+
+def call_blocking(run: Run, kind: ChildKind[R], on_loop: OnLoop) -> R:
+    """Start a child from a thread, and return its result."""
+    child = _child(run, kind, on_loop)
+    child.make_locks_wait()
+    blocking(child.start(run.origin()))
+    return BlockingChildHandle(child).result()
 
 
 async def in_order_of_ending(

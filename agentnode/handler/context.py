@@ -914,7 +914,9 @@ class TaskContext(BaseContext):
         For a task of another program, in any language, pass `TaskSpec(QUEUE, type=NAME)` and either
         one argument or keyword arguments. The result is then plain JSON.
         """
-        return self.start(function, *args, **kwargs).result()
+        self._check_process()
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.call_blocking(self._run, kind, self._on_loop)
 
     @overload
     def start(
@@ -940,8 +942,8 @@ class TaskContext(BaseContext):
         """Register a task that cleans up after this run. Do so before acquiring the resource.
 
         It starts once, when the run has completed or was cancelled, and its steps and called
-        children have stopped. A dead run cleans up when it is cancelled or purged. Cleanups run one
-        at a time, newest first, and see the run's end in `ctx.exit_state`."""
+        children have stopped. A dead run cleans up after its `clean_up_after_ms`, or when it is
+        cancelled or purged. Cleanups run one at a time, newest first, and see `ctx.exit_state`."""
         self._check_process()
         cleanup = Cleanup(self._run, child_handles.kind_of(task, args, kwargs), self._on_loop)
         child_handles.blocking(cleanup.start(self._run.origin()))

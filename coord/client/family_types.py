@@ -10,13 +10,16 @@ class Parent:
     """The claimed task on whose behalf children are submitted. The children are retained until the
     parent completes or is purged. If they are `called`, the parent receives the signal `$task:ID`
     or `$workflow:ID` when one finishes, and cancelling the parent cancels them. `hedged` children
-    cannot begin side effects. A `cleanup` starts only after the parent has ended."""
+    cannot begin side effects. A `cleanup` starts only after the parent has ended. The locks of
+    the parent's `lock_blocks`, and those that wait for the parent, wait for `awaited` children."""
 
     task_id: str
     fencing_token: int
     called: bool = False
     hedged: bool = False
     cleanup: bool = False
+    awaited: bool = False
+    lock_blocks: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,7 @@ class TaskSpec:
     cache_ms: int = 0  # reuse the result of an equal task for this long
     debounce_ms: int = 0  # quiet period, in which a newer task with the key replaces it
     debounce_max_wait_ms: int = 0  # the longest wait of a debounced burst
+    clean_up_after_ms: int | None = None  # from a task's death to its cleanups; 0 is immediately
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
@@ -100,3 +101,4 @@ class TaskOptions(TypedDict, total=False):
     cache_ms: Duration
     debounce_ms: Duration
     debounce_max_wait_ms: Duration
+    clean_up_after_ms: Duration | None

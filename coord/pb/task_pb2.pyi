@@ -647,7 +647,7 @@ class ListTasksRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: bool = ...) -> None: ...
 
 class TaskSearch(_message.Message):
-    __slots__ = ("type", "labels", "error", "since_unix_ms", "parked", "tried", "release")
+    __slots__ = ("type", "labels", "error", "since_unix_ms", "parked", "tried", "release", "cleanups_waited_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -662,6 +662,7 @@ class TaskSearch(_message.Message):
     PARKED_FIELD_NUMBER: _ClassVar[int]
     TRIED_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    CLEANUPS_WAITED_MS_FIELD_NUMBER: _ClassVar[int]
     type: str
     labels: _containers.ScalarMap[str, str]
     error: str
@@ -669,7 +670,8 @@ class TaskSearch(_message.Message):
     parked: bool
     tried: bool
     release: str
-    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: bool = ..., tried: bool = ..., release: _Optional[str] = ...) -> None: ...
+    cleanups_waited_ms: int
+    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: bool = ..., tried: bool = ..., release: _Optional[str] = ..., cleanups_waited_ms: _Optional[int] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "more", "next_task_id")
@@ -1041,11 +1043,13 @@ class DeleteQueueRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., force: bool = ..., limit: _Optional[int] = ...) -> None: ...
 
 class DeleteQueueResponse(_message.Message):
-    __slots__ = ("header", "deleted", "remaining")
+    __slots__ = ("header", "deleted", "remaining", "revision")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
     REMAINING_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     deleted: int
     remaining: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: _Optional[int] = ..., remaining: _Optional[int] = ...) -> None: ...
+    revision: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: _Optional[int] = ..., remaining: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...

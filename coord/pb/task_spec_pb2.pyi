@@ -28,18 +28,22 @@ PAYLOAD_FORM_NAMED: PayloadForm
 PAYLOAD_FORM_NONE: PayloadForm
 
 class Parent(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "called", "hedged", "cleanup")
+    __slots__ = ("task_id", "fencing_token", "called", "hedged", "cleanup", "awaited", "lock_blocks")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CALLED_FIELD_NUMBER: _ClassVar[int]
     HEDGED_FIELD_NUMBER: _ClassVar[int]
     CLEANUP_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
+    LOCK_BLOCKS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     called: bool
     hedged: bool
     cleanup: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ..., cleanup: bool = ...) -> None: ...
+    awaited: bool
+    lock_blocks: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ..., cleanup: bool = ..., awaited: bool = ..., lock_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Child(_message.Message):
     __slots__ = ("id", "is_workflow", "state", "finished", "cleanup")
@@ -66,7 +70,7 @@ class Relatives(_message.Message):
     def __init__(self, parent_task_id: _Optional[str] = ..., child_count: _Optional[int] = ..., children: _Optional[_Iterable[_Union[Child, _Mapping]]] = ...) -> None: ...
 
 class TaskSpec(_message.Message):
-    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form", "cache_ms", "debounce_ms", "debounce_max_wait_ms")
+    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form", "cache_ms", "debounce_ms", "debounce_max_wait_ms", "clean_up_after_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -102,6 +106,7 @@ class TaskSpec(_message.Message):
     CACHE_MS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_MS_FIELD_NUMBER: _ClassVar[int]
     DEBOUNCE_MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_UP_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     payload: bytes
     priority: int
@@ -130,4 +135,5 @@ class TaskSpec(_message.Message):
     cache_ms: int
     debounce_ms: int
     debounce_max_wait_ms: int
-    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ..., payload_form: _Optional[_Union[PayloadForm, str]] = ..., cache_ms: _Optional[int] = ..., debounce_ms: _Optional[int] = ..., debounce_max_wait_ms: _Optional[int] = ...) -> None: ...
+    clean_up_after_ms: int
+    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ..., payload_form: _Optional[_Union[PayloadForm, str]] = ..., cache_ms: _Optional[int] = ..., debounce_ms: _Optional[int] = ..., debounce_max_wait_ms: _Optional[int] = ..., clean_up_after_ms: _Optional[int] = ...) -> None: ...

@@ -26,6 +26,7 @@ DEFAULT_MAX = {
     "conditions": LIMITS.max_terms,
 }
 SHORTHANDS = ("concurrency", "debounce", "hedge_after_ms")  # of the SDK, which conflicts may name
+LAST_LEVEL_BEFORE_MARKS = 12  # in stored rows, later options follow the core's own fields
 EMPTY_DICT = "field(default_factory=dict)"
 # By type: the annotation and default of the field in the client's `TaskSpec`, and the annotation of
 # the keyword option.
@@ -123,6 +124,7 @@ class StoredOptions(NamedTuple):
     debounce_user: int = 0  # the revision that created the submitter of a debounced task
     early: int = 0  # see `coord.core.tasks.declared.early`
     explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
+    {later_fields}
 
 def sets_stored_options(spec: TaskSpec) -> bool:
     """Return whether a spec sets any field of `StoredOptions`. Most do not."""
@@ -221,6 +223,8 @@ def _client(options: list[Option]) -> str:
     fields, keywords = [], []
     for one in options:
         kind, default, keyword = CLIENT_TYPES[one.type]
+        if one.zero_is_set:
+            kind, default, keyword = f"{kind} | None", "None", f"{keyword} | None"
         default = f"field(default={default}, compare=False)" if one.advisory else default
         comment = f"  # {one.comment}" if one.comment else ""
         fields.append(f"{one.name}: {one.annotation or kind} = {default}{comment}")
@@ -231,6 +235,7 @@ def _client(options: list[Option]) -> str:
 def _core(options: list[Option], order: dict[str, list[str]]) -> str:
     stored = _ordered([one for one in options if one.stored], order["stored"])
     checked = _ordered([one for one in options if one.checked], order["checks"])
+    later = [one for one in stored if one.level > LAST_LEVEL_BEFORE_MARKS]
     clearers, trims = [], []
     for level, advisory in sorted({(one.level, one.advisory) for one in options if one.level}):
         name = f"_clear_{'advisory_' * advisory}level_{level}"
@@ -241,10 +246,12 @@ def _core(options: list[Option], order: dict[str, list[str]]) -> str:
     return CORE.format(
         enums="\n".join(_enum(one) for one in options if one.words),
         fields=_body(_core_field(one) for one in options),
-        stored_fields=_body(_core_field(one, is_stored=True) for one in stored),
+        stored_fields=_body(_core_field(one, is_stored=True) for one in stored if one not in later),
+        later_fields=_body(_core_field(one, is_stored=True) for one in later),
         any_stored=" or ".join(f"spec.{one.name}" for one in stored),
         stored_values=", ".join(
-            f"spec.{one.name} or {one.default}" if one.default else f"spec.{one.name}"
+            f"{one.name}=" * (one in later)
+            + (f"spec.{one.name} or {one.default}" if one.default else f"spec.{one.name}")
             for one in stored
         ),
         copies=_body(f"spec.{one.name} = options.{one.name}" for one in stored),

@@ -1569,6 +1569,14 @@ def all_samples() -> list[tuple[K, Message, Command]]:
         header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, for_request=True
     )
     first += [(K.TAKE_LIMIT, admit, TakeLimit("t1", 2, "l", 3, 4, for_request=True))]
+    inside: Any = {"called": True, "awaited": True, "lock_blocks": (3,)}
+    call = task_pb2.SubmitRequest(
+        header=HEADER,
+        tasks=[task_pb2.TaskSpec(queue="q", clean_up_after_ms=4)],
+        parent=task_pb2.Parent(task_id="t1", fencing_token=2, **inside),
+    )
+    child = TaskSpec("q", b"", clean_up_after_ms=4)
+    first += [(K.SUBMIT_TASKS, call, SubmitTasks([child], parent=Parent("t1", 2, **inside)))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

@@ -220,7 +220,7 @@ class DurableCall:
         return await perform()
 
     async def _respecting(self, locks: RunLocks, perform: Callable[[], Awaitable[Any]]) -> Any:
-        await locks.before_call(self._origin, locks.obstacle())
+        await locks.before_call(self._origin, locks.obstacle(call=self._call))
         acting = contextlib.nullcontext() if self._call.kind is Kind.WAIT else locks.acting()
         with acting, locks.calling():
             return await perform()

@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import json
 import math
+import re
 import threading
 from collections.abc import Container, Iterator
 from contextvars import ContextVar
@@ -63,6 +64,7 @@ _SURVIVED: Final = (
     " took lock {name!r} again. If the block bases no write on that outcome, --keep continues with"
     " it. Otherwise cancel the task, and submit it again"
 )
+_COLLECTING: Final = re.compile(r"child \S+ (wait|outcome) \d+")  # see `ChildCall._key`
 _RERAN: Final = b'"rerun"'
 _FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
 
@@ -192,6 +194,10 @@ class Locks:
         blocks = {*self._around(), *_around.get()}
         return {one for one in blocks if one.is_entered and not one.is_released}
 
+    def numbers_around(self) -> tuple[int, ...]:
+        """Return the blocks that wait for a child which is called here, in any thread."""
+        return tuple(sorted(one.number for one in self._held_around()))
+
     def outdated(self, call: Call, recorded: Recorded) -> tuple[str, JournalEntry | None] | None:
         """Return why a call may not replay an outcome from before the caller's grant, and the entry
         from which a rerun would help. Without a rerun, the strict rules keep that order anyway."""
@@ -212,9 +218,10 @@ class Locks:
 
     # ---- new calls
 
-    def obstacle(self, *, may_block: bool = False) -> Block | None:
+    def obstacle(self, *, may_block: bool = False, call: Call | None = None) -> Block | None:
         """Return a block without its lock, because of which the caller may make no new call. A
-        pool's thread waits to see whether the handler's thread is only replaying such a block."""
+        pool's thread waits to see whether the handler's thread is only replaying such a block.
+        A branch that a block has left behind, as in a failed `gather`, may collect its child."""
         released = self._run.history.unlocked
         for block in [*self._open]:
             if self._is_lost(block):
@@ -222,6 +229,9 @@ class Locks:
         for block in self._around():
             is_own = block in _around.get() or block.thread == threading.get_ident()
             if block.number not in released or not (is_own or may_block):
+                continue
+            is_branch = block.task is not _current_task()
+            if is_branch and call is not None and _COLLECTING.fullmatch(call.identity):
                 continue
             if is_own or not block.has_ended.wait(_REPLAY_S):
                 return block

@@ -136,6 +136,11 @@ export class Blocks {
     return (enclosing.getStore() ?? []).filter((block) => block.state === "entered" && this.#open.has(block));
   }
 
+  /** Returns the cluster's numbers for those blocks. */
+  numbersAround(): bigint[] {
+    return this.around().map((block) => BigInt(block.signal.slice(LOCK_SIGNAL.length)));
+  }
+
   isReleased(block: Block): boolean {
     return this.#released.has(block.signal);
   }

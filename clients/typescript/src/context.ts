@@ -20,6 +20,7 @@ import type { Wait } from "./waits.js";
 const MAX_LABEL = 100;
 const LOCKS_LEVEL = 11;
 const CLEANUPS_LEVEL = 12;
+const AWAITED_LEVEL = 13;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
 
@@ -360,6 +361,8 @@ export class Context {
   /** Draws a random idempotency key, and submits the child with it. A fork relies on these keys. */
   async #submit(name: string, spec: ReturnType<typeof submission>, called: boolean, cleanup = false): Promise<string> {
     const { journal, services } = this.#execution;
+    const awaited = called && this.#execution.claim.featureLevel >= AWAITED_LEVEL;
+    const lockBlocks = awaited ? this.#execution.blocks.numbersAround() : [];
     // The cluster refuses to fork past an entry with the prefix of a cleanup.
     const label = cleanup ? `$cleanup.${this.#label("cleanup", name)}` : this.#label("child", name);
     const args = digest([spec.type, String(called), spec.payload]);
@@ -378,7 +381,7 @@ export class Context {
       try {
         const request = {
           tasks: [{ ...spec, payload, idempotencyKey }],
-          parent: { ...journal.lease, called, cleanup },
+          parent: { ...journal.lease, called, cleanup, awaited, lockBlocks },
         };
         return (await services.sessions.write(pb.Tasks.method.submit, request)).tasks[0]?.taskId ?? "";
       } catch (error) {

@@ -15,6 +15,8 @@ export interface TaskOptions {
   backoffMaxMs?: number;
   attemptTimeoutMs?: number;
   totalTimeoutMs?: number;
+  /** How long a dead run can be retried before its cleanups start; 0 is immediately. Default: until it is purged. */
+  cleanUpAfterMs?: number;
   /** How long a finished task and its result are kept. After that, `result` reads the run history. */
   retentionMs?: number;
   labels?: Record<string, string>;
@@ -31,6 +33,7 @@ export const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
   "backoffMaxMs",
   "attemptTimeoutMs",
   "totalTimeoutMs",
+  "cleanUpAfterMs",
   "retentionMs",
   "labels",
   "concurrencyKey",
@@ -48,6 +51,7 @@ export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
     backoffMaxMs: uint64(options.backoffMaxMs, "backoffMaxMs"),
     attemptTimeoutMs: uint64(options.attemptTimeoutMs, "attemptTimeoutMs"),
     totalTimeoutMs: uint64(options.totalTimeoutMs, "totalTimeoutMs"),
+    cleanUpAfterMs: options.cleanUpAfterMs == null ? undefined : uint64(options.cleanUpAfterMs, "cleanUpAfterMs"),
     retentionMs: uint64(options.retentionMs, "retentionMs"),
     labels: labels && Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, value || ""])),
     needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n } : undefined,

@@ -43,6 +43,20 @@ describe("onExit", { concurrency: true }, () => {
     assert.deepEqual(seen, ["run undefined", "disk completed", "machine completed"]);
   });
 
+  it("starts the cleanups of a dead run only with cleanUpAfterMs", async () => {
+    const seen = [];
+    for (const cleanUpAfterMs of [undefined, 0]) {
+      const cleanup = noting(seen, cleanUpAfterMs);
+      const failing = async (ctx) => {
+        await ctx.onExit("return", scripted, cleanup);
+        throw new Error("no capacity");
+      };
+      await assert.rejects((await start(failing, { maxAttempts: 1, cleanUpAfterMs })).result());
+    }
+    await until(() => seen.includes("0 dead"));
+    assert.deepEqual(seen, ["0 dead"]);
+  });
+
   it("waits for the step of a cancelled run", async () => {
     const seen = [];
     const cleanup = noting(seen, "machine");
@@ -90,4 +104,25 @@ describe("pause", { concurrency: true }, () => {
       assert.deepEqual(begun, [...before, before.length]);
     });
   }
+});
+
+describe("a lock", () => {
+  it("waits for the other child of a failed Promise.all", async () => {
+    const [seen, name] = [[], randomUUID()];
+    const slow = script(async () => {
+      seen.push("begin");
+      await until(() => seen.includes("go"));
+      seen.push("end");
+    });
+    const failing = script(async () => {
+      await until(() => seen.length);
+      throw new Error("no capacity");
+    });
+    const both = (ctx) => Promise.all([slow, failing].map((one) => ctx.call("x", scripted, one, { maxAttempts: 1 })));
+    await assert.rejects((await start((ctx) => ctx.lock(name, () => both(ctx)), { maxAttempts: 1 })).result());
+    const eager = await start((ctx) => ctx.lock(name, { waitMs: 0 }, () => 1), { maxAttempts: 1 });
+    await assert.rejects(eager.result(), new RegExp(name));
+    seen.push("go");
+    assert.equal(await result((ctx) => ctx.lock(name, () => ctx.step("look", () => seen.at(-1)))), "end");
+  });
 });

@@ -13,6 +13,8 @@ import typer
 
 from coord.cli.cluster.doctor_checks import (
     MAX_SCHEDULES,
+    MAX_STALLED,
+    STALLED_CLEANUP_MS,
     Evidence,
     Finding,
     Missing,
@@ -27,6 +29,7 @@ from coord.cli.unreachable import no_node_text
 from coord.client import Client
 from coord.client.auth_types import TokenInfo
 from coord.client.owned.unowned import unowned_data
+from coord.client.tasks.stalled import runs_with_stalled_cleanups
 from coord.client.transport.errors import (
     CoordError,
     PermissionDeniedError,
@@ -60,8 +63,9 @@ async def doctor(
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, alarms, disks, clocks, network delay, the leader's load, versions, certificates,
-    tokens, quotas, backups, schedules, the hold after a restore, and data that no declaration owns.
-    Works without a leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
+    tokens, quotas, backups, schedules, cleanups, the hold after a restore, and data that no
+    declaration owns. Works without a leader. Exits with 1 if it finds a problem, and with 3 if no
+    node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -103,9 +107,12 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             _or_missing(_tokens_of_enabled_users(client), _NOT_ADMIN),
             _or_missing(client.schedules.list(limit=MAX_SCHEDULES)),
         )
+        evidence.stalled = await _or_missing(
+            runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
+        )
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
-        evidence.tokens = evidence.schedules = _NO_LEADER
+        evidence.tokens = evidence.schedules = evidence.stalled = _NO_LEADER
     evidence.nodes = await diagnosing
     return evidence
 

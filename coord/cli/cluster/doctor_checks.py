@@ -41,6 +41,8 @@ MIN_RECENT_WRITES: Final = 100
 LONG_LIVED_TOKEN_MS: Final = 7 * DAY_MS
 TOKEN_WARNING_MS: Final = 3 * DAY_MS
 MAX_SCHEDULES: Final = 10_000
+STALLED_CLEANUP_MS: Final = 3_600_000
+MAX_STALLED: Final = 10
 _MAX_SHOWN: Final = 10
 _BACKUP_LEVEL: Final = 8
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
@@ -102,6 +104,7 @@ class Evidence:
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
+    stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
 
     @property
     def reachable(self) -> list[MemberStatus]:
@@ -671,6 +674,20 @@ def _is_stuck(schedule: Schedule, now_ms: int) -> bool:
         return False
 
 
+def _cleanups(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.stalled, Missing):
+        yield _skipped("cleanups", evidence.stalled)
+        return
+    for run in evidence.stalled:
+        yield Result(
+            Status.WARNING,
+            f"the cleanups of dead task {run} have waited for over an hour",
+            f"Retry the task, or start them with `coord task cancel {run}`. The task option "
+            "clean_up_after_ms starts them automatically.",
+        )
+    yield Result(Status.OK, "none has waited behind a dead task for an hour")
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
     "hold": _hold,
@@ -689,4 +706,5 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "backups": _backups,
     "ownership": _ownership,
     "schedules": _schedules,
+    "cleanups": _cleanups,
 }

@@ -37,7 +37,8 @@ def _annotation(option: Option) -> Any:
     flag = option.flag or f"--{option.name.replace('_', '-')}"
     if option.type in {"integer", "duration", "share"}:
         low, high = min(option.min, 0), option.cli_max or option.max
-        return Annotated[int, whole(flag, low=low, high=high, help=option.help)]
+        number = int | None if option.zero_is_set else int
+        return Annotated[number, whole(flag, low=low, high=high, help=option.help)]
     shown: dict[str, Any] = {"metavar": option.metavar or None, "help": option.help}
     if option.type == "choice":
         shown["show_default"] = option.shown_default or option.words[0].replace("_", "-")
@@ -48,6 +49,7 @@ def _annotation(option: Option) -> Any:
 
 FLAGS: Final = {one.name: _annotation(one) for one in OPTIONS}
 CHOICES: Final = frozenset(one.name for one in OPTIONS if one.type == "choice")
+_ZERO_IS_SET: Final = frozenset(one.name for one in OPTIONS if one.zero_is_set)
 # Options that may be repeated, with what makes one value of all that was given.
 _REPEATED: Final[dict[str, Callable[[list[str]], object]]] = {
     "labels": lambda given: pairs(given, "--label"),
@@ -66,7 +68,11 @@ def with_task_options(body: Body) -> Body:
     signature = inspect.signature(body, eval_str=True)
 
     async def command(cli: Remote, ctx: typer.Context, **values: Any) -> None:
-        given = {name: value for name in FLAGS if (value := values.pop(name))}
+        given = {
+            name: value
+            for name in FLAGS
+            if (value := values.pop(name)) or (value == 0 and name in _ZERO_IS_SET)
+        }
         for name, of_all in _REPEATED.items():
             if name in given:
                 given[name] = of_all(given[name])

@@ -17,6 +17,7 @@ from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
+from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
 from coord.pb import task_pb2 as pb
 
@@ -34,6 +35,7 @@ _TEXTS = frozenset(one.name for one in _OWN if one.type == "str")
 _RARE = tuple(
     name for name in _PLAIN if name not in {"queue", "payload", "type", "idempotency_key"}
 )
+_ZERO_IS_SET = frozenset(one.name for one in OPTIONS if one.zero_is_set)
 _plain_of = attrgetter(*_PLAIN)
 _rare_of = attrgetter(*_RARE)
 _DEFAULTS = _rare_of(TaskSpec(""))
@@ -103,6 +105,8 @@ def spec_message(spec: TaskSpec) -> pb.TaskSpec:
         for name, value in zip(_RARE, values, strict=True):
             if value:
                 _set_option(message, name, value)
+            elif value is not None and name in _ZERO_IS_SET:
+                _set_option(message, name, 1)
     if spec.labels:
         message.labels.update(spec.labels)
     if has_needs(spec):
@@ -121,6 +125,8 @@ def _set_option(message: pb.TaskSpec, name: str, value: object) -> None:
 
 def spec_from(message: pb.TaskSpec) -> TaskSpec:
     known = dict(zip(_PLAIN, _plain_of(message), strict=True))
+    for name in _ZERO_IS_SET:
+        known[name] = 0 if known[name] == 1 else known[name] or None
     needs = needs_from(message.needs) if message.HasField("needs") else {}
     return TaskSpec(**known, labels=dict(message.labels), **needs)
 

@@ -78,7 +78,8 @@ def _type_from(info: pb.TaskTypeInfo) -> TaskType:
     paths = {at.option: ".".join(step.names[0] for step in at.path) for at in one.from_arguments}
     spec, options = spec_from(one.options), dict[str, Any]()
     for option in OPTIONS:
-        if option.name not in paths and (value := getattr(spec, option.name, None)):
+        value: Any = getattr(spec, option.name, None)
+        if option.name not in paths and (value or (option.zero_is_set and value == 0)):
             options[option.name] = option.words[value] if option.words else value
     if one.rate_limit:
         options["limits"] = {one.rate_limit: 1, **options.get("limits", {})}

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Option(NamedTuple):
-    """A task option. Zero or an empty value always means that the option is not set."""
+    """A task option. Zero or an empty value means that it is not set, unless `zero_is_set`."""
 
     name: str
     # integer, duration (milliseconds), share (thousandths), text, choice (an enum in the message),
@@ -18,6 +18,8 @@ class Option(NamedTuple):
     in_needs: bool = False  # a field of `Needs`, which the core checks and stores by hand
     in_workflows: bool = True  # whether a workflow node can have it
     only_with: str = ""  # the key option without which it has no meaning
+    # A duration for which 0 means "immediately", and None "not set". The core has 1 and 0 instead.
+    zero_is_set: bool = False
 
     # The core. These do not apply to options in `Needs`.
     default: int = 0  # what the task stores if the option is not set

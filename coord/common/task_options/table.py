@@ -42,6 +42,7 @@ OPTIONS: Final = (
     Option(name='cache_ms', type='duration', max=31622400000, level=8, help='Reuse the result of a task with the same queue, type and payload if it is at most this old, and keep a new result for this long. 0 means no caching.'),
     Option(name='debounce_ms', type='duration', max=31622400000, in_workflows=False, only_with='concurrency_key', level=9, help='Quiet period before the task starts. A newer task with the same concurrency key and type replaces it meanwhile. 0 means no debounce.'),
     Option(name='debounce_max_wait_ms', type='duration', max=31622400000, in_workflows=False, only_with='concurrency_key', level=9, help='Maximum wait of a debounced burst, from its first task. 0 means no limit.'),
+    Option(name='clean_up_after_ms', type='duration', max=31622400000, zero_is_set=True, level=13, help='How long a dead task can be retried before its cleanups start. 0 means immediately. By default, they wait until the task is cancelled or purged.'),
 )
 CONFLICTS: Final[dict[str, tuple[Conflict, ...]]] = {
     'debounce_max_wait_ms': (Conflict(of='debounce_max_wait_ms', error='debounce_max_wait_ms needs debounce_ms, the quiet period', needs='debounce_ms', field='debounce_ms'),),

@@ -35,6 +35,11 @@ class Line:
         holders = self.holders
         return holders.last() if isinstance(holders, SortedKeys) else holders[-1]
 
+    def older_holders(self, serial: int) -> int:
+        if isinstance(self.holders, SortedKeys):
+            return self.holders.rank(serial)
+        return sum([one < serial for one in self.holders])
+
     def has_room(self, limit: int) -> bool:
         """Return whether a new member gets a turn immediately."""
         return len(self.holders) < limit and not len(self.waiting)

@@ -8,17 +8,20 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.records import dataclass
-from coord.core.base.access import Access
+from coord.core.base.access import Access, Thing, Verb
 from coord.core.base.bounds import validate_name
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.children.state import ChildTables
+from coord.core.children.waiting import review_waits
 from coord.core.domain import CommandSpec
 from coord.core.tasks.commands.shared import SUBMITS, settle_named
 from coord.core.tasks.commands.submit import TaskChanged
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.holding import holding_pause, paused_by, set_paused
 from coord.core.tasks.labels import EXIT_LABEL
+from coord.core.tasks.mail import AGENT_PAUSE_LEVEL
+from coord.core.tasks.records import serial_of
 from coord.core.tasks.states import READY, TaskState
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import relabel, requeue
@@ -36,7 +39,11 @@ def _pause(ctx: Context, tables: ChildTables, command: PauseTask) -> Rejected | 
     """Ready descendants leave their queues only when a claim reaches them. Once a paused run
     has been purged, resuming any of its descendants ends its pause."""
     tasks, task = tables.tasks, tables.tasks.task_here(ctx, command.task_id)
+    serial = serial_of(command.task_id)
+    resumes_agent = command.resume and tasks.mail.hooks.resume_agent(ctx, serial)
     if task is None:
+        if resumes_agent or (command.resume and _resume_purged(ctx, tasks, serial)):
+            return TaskChanged(int(TaskState.COMPLETED), ctx.revision)
         return task_not_found(command.task_id)
     if task.finished and not command.resume:
         return task_finished(task)
@@ -50,6 +57,21 @@ def _pause(ctx: Context, tables: ChildTables, command: PauseTask) -> Rejected | 
         elif task.state is READY and holding_pause(tasks, task):
             requeue(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(task.serial), 0)
     return TaskChanged(int(task.state), ctx.revision)
+
+
+def _resume_purged(ctx: Context, tables: TaskTables, serial: int) -> bool:
+    """End the pause of a purged run, if the caller could do so through its newest child."""
+    children = tables.family.children.get(serial)
+    if ctx.level < AGENT_PAUSE_LEVEL or not children or serial not in tables.family.controls.pauses:
+        return False
+    child = tables.tasks.get(children.last())
+    if child is None or child.queue[0] != ctx.namespace:
+        return False
+    if ctx.caller is not None and not ctx.caller.may(Verb.SUBMIT, Thing.QUEUE, child.queue):
+        return False
+    set_paused(ctx, tables, serial, paused=False)
+    ctx.next_revision()
+    return True
 
 
 PAUSE_TASK: Final = CommandSpec(
@@ -69,10 +91,14 @@ PAUSE_TASK: Final = CommandSpec(
 def review(ctx: Context, tables: ChildTables, serial: int) -> None:
     """Do one step for a task or workflow that is due. It stays due if there may be more."""
     tasks, controls = tables.tasks, tables.family.controls
+    review_waits(ctx, tables, serial)
+    if tables.family.jobs.size:  # it has been given up, and is due again after these
+        return
     is_gone = serial not in tasks.tasks and serial not in tables.family.children
     if is_gone:
         set_paused(ctx, tasks, serial, paused=False)
-    if serial not in controls.pauses and (held := controls.held.newest(serial)):
+    is_holding = serial in controls.pauses or -serial in controls.kept
+    if not is_holding and (held := controls.held.newest(serial)):
         _release(ctx, tasks, held)
         controls.review(serial)
     elif tables.is_active(serial):

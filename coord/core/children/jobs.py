@@ -19,6 +19,8 @@ from coord.core.children.state import ChildTables, check, make_tables, tables_si
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.controls import EXIT_TIMER
+from coord.core.tasks.covering import index_turns
 from coord.core.tasks.family import FamilyJob, JobKind, Link
 from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
@@ -177,6 +179,12 @@ def _rebuild(ctx: Context, tables: ChildTables) -> None:
         tables.family.index(child, link)
     for one in tables.family.controls.relations():
         one.index.update([(owner, serial) for serial, owner in one.rows.items()])
+    controls, working = tables.family.controls, tables.tasks.locks.blocks.working
+    working.update([(at, serial) for serial, covers in controls.covered.items() for at in covers])
+    for serial, kept in controls.kept.items():
+        index_turns(ctx, tables.tasks, serial, kept)
+    for serial, at_ms in controls.exiting.items():
+        ctx.timers.arm(EXIT_TIMER, serial, at_ms)
 
 
 class _Backlog:

@@ -10,10 +10,11 @@ from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
 from coord.core.journal.state import RESTART_KEY
+from coord.core.locks.blocks import OUTLASTING_LEVEL
 from coord.core.state import State
 from coord.core.tasks.controls import CONTROLS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL, Family, JobKind, Link
-from coord.core.tasks.states import CANCELLED, COMPLETED, SUSPENDED
+from coord.core.tasks.states import CANCELLED, COMPLETED, DEAD, SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.lifecycle.transitions import has_pending_handlers
 from coord.core.workflows.state.records import GOES_ON, TERMINAL
@@ -40,9 +41,12 @@ class ChildTables:
 
     def is_active(self, serial: int) -> bool:
         """Return whether a task or workflow, or anything that it has called, may be working."""
-        task, workflow = self.tasks.tasks.get(serial), self.flows.workflows.get(serial)
         if self.family.controls.active.newest(serial) or serial in self.tasks.locks.blocks.stopping:
             return True
+        return self.is_unfinished(serial)
+
+    def is_unfinished(self, serial: int) -> bool:
+        task, workflow = self.tasks.tasks.get(serial), self.flows.workflows.get(serial)
         if workflow is not None:
             return workflow.state not in TERMINAL or has_pending_handlers(workflow)
         return task is not None and not task.finished
@@ -63,6 +67,7 @@ def check(state: State) -> None:
     tables: ChildTables = state.parts["children"]
     family = tables.family
     _check_controls(state, tables)
+    _check_waits(state, tables)
     unused = not len(family.links) and not len(family.jobs)
     invariant(unused or state.level >= CHILDREN_LEVEL, "children came with level 8", state.level)
     for serial in family.unlinked:
@@ -125,7 +130,8 @@ def _check_controls(state: State, tables: ChildTables) -> None:
             invariant(is_held == (task.parked and task.state is SUSPENDED), "held tasks", serial)
         invariant(task.finished or serial not in controls.exits, "an exit is final", serial)
     for run in controls.held.rows.values():
-        invariant(run in controls.pauses or run in controls.due, "a hold has its pause", run)
+        has_cause = run in controls.pauses or -run in controls.kept
+        invariant(has_cause or run in controls.due, "a hold has its pause", run)
     for run in controls.pauses:
         is_needed = run in state.tasks or run in tables.family.children
         invariant(is_needed or run in controls.due, "a pause goes with its family", run)
@@ -134,6 +140,24 @@ def _check_controls(state: State, tables: ChildTables) -> None:
         invariant(may_run or run in controls.exits, "an end triggers the cleanups", run)
     for serial in [*controls.active.rows, *filter(controls.has_cleanups, controls.exits)]:
         invariant(tables.is_active(serial) or serial in controls.due, "cleanups wait", serial)
+
+
+def _check_waits(state: State, tables: ChildTables) -> None:
+    controls, blocks = tables.family.controls, state.lock_tables.blocks
+    rows = controls.covered.size + controls.kept.size + controls.exiting.size
+    invariant(not rows or state.level >= OUTLASTING_LEVEL, "these waits came with level 13", rows)
+    working = sorted((at, serial) for serial, covers in controls.covered.items() for at in covers)
+    invariant(working == list(blocks.working), "index of covered work", working)
+    keepers = sorted((turn, run) for run, kept in controls.kept.items() for turn in kept.turns)
+    invariant(keepers == list(controls.keepers), "index of kept turns", keepers)
+    for serial in controls.covered:
+        may_work = tables.is_active(serial) or serial in controls.exiting
+        invariant(may_work or serial in controls.due, "covered work has not ended", serial)
+    for run in controls.kept:
+        is_needed = blocks.working_under((run, 0)) > 0
+        invariant(is_needed or run in controls.due, "a turn is kept for cleanups", run)
+    for run in controls.exiting:
+        invariant(run in state.tasks and state.tasks[run].state is DEAD, "a dead run exits", run)
 
 
 def _is_due(tables: ChildTables, kind: JobKind, parent: int, child: int) -> bool:

@@ -5,14 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.refusal import Reason
-from coord.core.base.sentences import counted
+from coord.core.base.sentences import counted, duration_text
 from coord.core.explain.relatives import Relatives
 from coord.core.state import State
+from coord.core.tasks.controls import SCHEDULE
+from coord.core.tasks.covering import keeper_ahead, key_of
 from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.lifecycle.readmitting import check_readmission
 from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import Task, task_id_of
-from coord.core.tasks.states import CANCELLED, CLAIMED, DEAD
+from coord.core.tasks.states import CANCELLED, CLAIMED, DEAD, READY
 from coord.core.tasks.tables import TaskTables
 
 _NO_RETRY: Final = {
@@ -46,6 +48,44 @@ def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tu
     return found
 
 
+def cleanup_waits(state: State, task: Task, now_ms: int) -> list[tuple[str, str]]:
+    """Describe the turns that wait for cleanups, and the time at which a dead run starts them."""
+    tables, found = state.task_tables, []
+    controls, key = tables.family.controls, key_of(task)
+
+    def left(until_ms: int) -> str:
+        return duration_text(max(0, until_ms - max(now_ms, state.now_ms)))
+
+    if exit_ms := controls.exiting.get(task.serial):
+        found.append(("CLEANUP_PENDING", f"it can be retried for another {left(exit_ms)}"))
+    if kept := controls.kept.get(task.serial):
+        names = [
+            "its schedule's turn" if one.kind == SCHEDULE else "its concurrency key"
+            for one in kept.turns
+        ]
+        said = f"it keeps {' and '.join(names)} until its cleanups have ended"
+        found.append(("STOPPING", f"{said}, for at most {left(kept.until_ms)}"))
+    run = (
+        keeper_ahead(tables, task)
+        if task.state is READY or task.serial in controls.held.rows
+        else 0
+    )
+    if (
+        key
+        and task.needs
+        and task.state is READY
+        and not state.queues[task.queue].ready.key_has_room(task.needs)
+    ):
+        run = run or next(controls.keepers_of(key), 0)
+    if run:
+        is_sibling = run in state.tasks and state.tasks[run].queue == task.queue
+        said = (
+            f"it waits for the cleanups of {task_id_of(run) if is_sibling else 'the previous run'}"
+        )
+        found.append(("STOPPING", f"{said}, for at most {left(controls.kept[run].until_ms)}"))
+    return found
+
+
 def retry_refusal(state: State, task: Task) -> list[tuple[str, str]]:
     """Say why a failed task cannot be retried. A workflow explains that for its own nodes."""
     if task.state not in (DEAD, CANCELLED):
@@ -63,6 +103,8 @@ def _until(tables: TaskTables, run: int) -> str:
             who = task_id_of(child) if child in tables.tasks else f"a child of {name}"
             return f"until {who} and its descendants have ended"
         return f"until the work of {name} has stopped"
+    if run in controls.exiting:
+        return f"until the clean_up_after_ms of {name} has passed"
     if tables.tasks[run].finished:
         return f"until {name} completes after a retry, is cancelled or is purged"
     return f"until {name} completes or is cancelled"

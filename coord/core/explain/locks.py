@@ -15,7 +15,7 @@ from coord.core.base.names import Name
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR
 from coord.core.explain.blockers import sees
-from coord.core.locks.blocks import Block, Stage, block_in
+from coord.core.locks.blocks import Block, BlockId, Stage, block_in
 from coord.core.locks.of_runs import held_by_block, is_held_back, waiter_of
 from coord.core.locks.state import Waiter, share_count, shares_of, waiter_count
 from coord.core.scheduling.blockers import Blocker
@@ -79,12 +79,29 @@ class LockReport:
         return found[:_MAX_SHOWN] + more + [("LOCK_TAKEN", "")] * is_taken
 
     def stopping(self, task: Task) -> list[tuple[str, str]]:
-        """Return what to say if the retry or the locks of a task wait for a stopping attempt."""
+        """Return what to say if the retry or the locks of a task wait for work to stop."""
         blocks = self._locks.blocks
         if task.serial not in blocks.stopping and not blocks.awaited_by(task.serial):
-            return []
+            waits = [
+                self._child_wait(at)
+                for at in blocks.of(task.serial)
+                if is_held_back(self._locks, at)
+            ]
+            return [("STOPPING", f"it {one}") for one in waits[:_MAX_SHOWN]]
         is_retry = task.serial in blocks.stopping and not task.finished
         return [("STOPPING", f"{'its retry' if is_retry else 'it'} {self._stop_wait(task.serial)}")]
+
+    def _child_wait(self, at: BlockId) -> str:
+        blocks = self._locks.blocks
+        number, until_ms = blocks.open_waits(at)[-1]
+        child = self._state.tasks.get(blocks.working_under((at[0], number)))
+        who = (
+            f"its descendant {child.task_id}"
+            if child and sees(self._caller, child.queue)
+            else "a called child"
+        )
+        left = duration_text(max(0, until_ms - max(self._now_ms, self._state.now_ms)))
+        return f"keeps {_named(blocks.rows[at])} until {who} has ended, for at most {left}"
 
     def _stop_wait(self, owner: int) -> str:
         blocks = self._locks.blocks
@@ -126,7 +143,10 @@ class LockReport:
             return [f"{held} {lock.holder!a} of session {lock.session_id}"]
         at = block_in(lock.holder)
         task = self._state.tasks.get(at[0])
-        wait = self._stop_wait(at[0]) if is_held_back(self._locks, at) else ""
+        wait = ""
+        if is_held_back(self._locks, at):
+            is_stopping = self._locks.blocks.awaited_by(at[0])
+            wait = self._stop_wait(at[0]) if is_stopping else self._child_wait(at)
         if task is None or not sees(self._caller, task.queue):
             return [f"{held} another task" + (f", which {wait}" if wait else "")]
         return [f"{held} task {task.task_id}, which {wait or self._activity_of(task)}"]

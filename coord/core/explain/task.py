@@ -14,7 +14,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
-from coord.core.explain.controls import cleanups_of, pause_of, retry_refusal
+from coord.core.explain.controls import cleanup_waits, cleanups_of, pause_of, retry_refusal
 from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.journal.approvals import approval_in
@@ -65,8 +65,9 @@ class Explanation(NamedTuple):
     hold, every unfinished task has CLUSTER_ON_HOLD. A task inside `ctx.lock` has HOLDS_LOCK or
     LOCK_LOST, or WAITING while it is in the lock's queue. LOCK_TAKEN follows LOCK_LOST once the
     lock has had another holder. A task whose code is kept has RELEASE, and PINNED if it
-    cannot leave that release. A task whose retry or locks wait for a worker has STOPPING, and
-    one whose worker gave up that wait has STOP_ERROR. PAUSED comes first if a task or its ancestor
+    cannot leave that release. STOPPING means that a retry, a lock or a turn waits for a worker, a
+    child or a cleanup, and STOP_ERROR that such a wait was given up.
+    PAUSED comes first if a task or its ancestor
     is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED.
     CLEANED_UP or RETRY_REFUSED means that a retry is refused."""
 
@@ -128,7 +129,7 @@ def explain_task(
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found = pause_of(info) + found + cleanups_of(state.task_tables, task, relatives)
-    found += retry_refusal(state, task)
+    found += cleanup_waits(state, task, now_ms) + retry_refusal(state, task)
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += locks.stopping(task) + _stop_error(task)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task)

@@ -19,6 +19,13 @@ RUN_LOCKS_LEVEL: Final = 11
 STOPPING_LEVEL: Final = 12
 SURVIVING_LEVEL: Final = 12
 PROVISIONAL_LEVEL: Final = 12
+OUTLASTING_LEVEL: Final = 13
+
+MAX_WAIT_MS: Final = 300_000  # of a lock for children, and of a turn for cleanups
+CHILDREN_TIMER: Final = 343  # ident: the block
+NOT_BEGUN: Final = 0
+EXPIRED: Final = -1
+OVERDUE: Final = 1  # a deadline whose timer has fired; the wait ends when its block is reviewed
 
 BlockId = tuple[int, int]
 """The serial of the task, and the revision of the block's request."""
@@ -32,7 +39,7 @@ class Stage(IntEnum):
     WAITING = 1  # the task has yet to be told how the wait ends
     ENTERED = 2  # it was told that it has the lock, which it may have lost since
     SET_ASIDE = 3  # it died or was cancelled while it waited, and waits again if it is retried
-    ENDED = 4  # the task has left it, and it keeps its lock only for a stopping attempt
+    ENDED = 4  # the task has left it, and it keeps its lock only for work that has not stopped
 
 
 @dataclass(slots=True)
@@ -46,6 +53,9 @@ class Block:
     token: int = 0
     survives_restore: bool = False  # see coord.v1.EnterLockRequest
     is_provisional: bool = False  # it was resumed although its task had lost another lock
+    # Its waits for called children: the number of the block that has called them, and a deadline,
+    # NOT_BEGUN or EXPIRED. A block that takes a lock back inherits those of its predecessor.
+    waits: tuple[tuple[int, int], ...] = ()
 
 
 class Latest(NamedTuple):
@@ -87,7 +97,7 @@ def block_in(holder: str) -> BlockId:
 class Blocks:
     """The blocks that have not ended. Those of a dead or cancelled task stay until it is purged."""
 
-    __slots__ = ("awaited", "by_token", "counts", "due", "latest", "rows", "stopping")
+    __slots__ = ("awaited", "by_token", "counts", "due", "latest", "rows", "stopping", "working")
 
     def __init__(self) -> None:
         self.rows: Table[BlockId, Block] = Table("lock_blocks", _encode, _decode, place=1700)
@@ -103,6 +113,8 @@ class Blocks:
         )
         # ---- derived
         self.awaited: SortedKeys[tuple[int, int]] = SortedKeys()  # (owner, stopping task)
+        # (block, task or workflow): the index of `Controls.covered`
+        self.working: SortedKeys[tuple[BlockId, int]] = SortedKeys()
         self.counts: Counter[Name] = Counter()
         self.by_token: SortedKeys[tuple[int, BlockId]] = SortedKeys()  # those that have one
 
@@ -114,6 +126,15 @@ class Blocks:
     def awaited_by(self, owner: int) -> int:
         """Return the first task for whose stopping attempt the locks of `owner` wait, or 0."""
         return next(iter(self.awaited.between((owner, 0), (owner + 1, 0))), (0, 0))[1]
+
+    def working_under(self, at: BlockId) -> int:
+        """Return the first task or workflow that a block or turn covers, or 0."""
+        return next(iter(self.working.between((at, 0), ((at[0], at[1] + 1), 0))), (at, 0))[1]
+
+    def open_waits(self, at: BlockId) -> list[tuple[int, int]]:
+        """Return the waits of a block that have begun, and still have a child to wait for."""
+        waits = self.rows[at].waits
+        return [one for one in waits if one[1] > 0 and self.working_under((at[0], one[0]))]
 
     def of(self, serial: int) -> list[BlockId]:
         """Return the blocks of a task, oldest first."""
@@ -174,13 +195,17 @@ class Blocks:
 
 def _encode(at: BlockId, b: Block) -> Row:
     row = (*at, name_row(b.name), b.shared, b.wait_ms, b.stage, b.token)
+    if b.waits:
+        return (*row, b.survives_restore, b.is_provisional, b.waits)
     if b.is_provisional:
         return (*row, b.survives_restore, True)
     return (*row, True) if b.survives_restore else row
 
 
 def _decode(row: GivenRow) -> tuple[BlockId, Block]:
-    return (row[0], row[1]), Block(name_in_row(row[2]), *row[3:])
+    block = Block(name_in_row(row[2]), *row[3:9])
+    block.waits = tuple([(number, until_ms) for number, until_ms in row[9]]) if row[9:] else ()
+    return (row[0], row[1]), block
 
 
 def _encode_latest(name: Name, latest: Latest) -> Row:

@@ -34,7 +34,9 @@ from coord.core.base.request import Done
 from coord.core.base.sentences import Values
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Holding, Steps, under_way
 from coord.core.locks import legacy
+from coord.core.locks.blocks import CHILDREN_TIMER
 from coord.core.locks.invariants import check, check_step, mark
+from coord.core.locks.of_runs import mark_overdue
 from coord.core.locks.state import (
     BARRIER,
     KINDS,
@@ -537,7 +539,12 @@ LOCKS: Final = Domain(
     size=tables_size,
     replies={11: ReplyKind(LockReply)},
     steps=Steps(mark, check_step),
-    due={LOCK_TIMER: pass_on, WAIT_TIMER: end_wait, SHARE_TIMER: end_share},
+    due={
+        CHILDREN_TIMER: mark_overdue,
+        LOCK_TIMER: pass_on,
+        WAIT_TIMER: end_wait,
+        SHARE_TIMER: end_share,
+    },
     holdings={
         LOCK_WAIT: Holding(end_held_wait, by_key=True),
         LOCK: Holding(pass_on_held, by_key=True),

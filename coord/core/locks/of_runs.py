@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from coord.core.base.bounds import MAX_TOKEN
 from coord.core.base.context import Context
-from coord.core.locks.blocks import PROVISIONAL_LEVEL, Block, BlockId, Stage, holder_of
-from coord.core.locks.state import Lock, LockTables, Waiter, grant_of, waiter_count
+from coord.core.locks.blocks import (
+    CHILDREN_TIMER,
+    EXPIRED,
+    MAX_WAIT_MS,
+    NOT_BEGUN,
+    OVERDUE,
+    PROVISIONAL_LEVEL,
+    Block,
+    BlockId,
+    Stage,
+    holder_of,
+)
+from coord.core.locks.state import Lock, LockTables, Waiter, grant_of, share_count, waiter_count
 from coord.core.locks.transitions import (
     enter_queue,
     fits,
@@ -17,12 +29,14 @@ from coord.core.locks.transitions import (
     release,
     review,
     settle_lock,
+    transfer,
 )
 
 _WAITING: Final = int(Stage.WAITING)
 _ENTERED: Final = int(Stage.ENTERED)
 _SET_ASIDE: Final = int(Stage.SET_ASIDE)
 _ENDED: Final = int(Stage.ENDED)
+_MAX_INHERITED_WAITS: Final = 32
 
 
 def held_by_block(tables: LockTables, at: BlockId, block: Block) -> Lock | None:
@@ -42,8 +56,76 @@ def holds_lock(tables: LockTables, serial: int, before: int = MAX_TOKEN) -> bool
 
 
 def is_held_back(tables: LockTables, at: BlockId) -> bool:
-    """Return whether a block must keep its lock for a stopping attempt."""
-    return tables.blocks.awaited_by(at[0]) > 0 and _protects_work(tables, at)
+    """Return whether a block must keep its lock for a stopping attempt or a called child."""
+    blocks = tables.blocks
+    has_left = blocks.rows[at].stage == _ENDED or dict(blocks.rows[at].waits).get(at[1])
+    waits = blocks.awaited_by(at[0]) or (has_left and blocks.open_waits(at))
+    return bool(waits) and _protects_work(tables, at)
+
+
+def set_waits(
+    ctx: Context, tables: LockTables, at: BlockId, waits: Iterable[tuple[int, int]]
+) -> None:
+    """Replace the waits of a block for its children."""
+    block = tables.blocks.rows.edit(at)
+    block.waits = tuple(waits)
+    arm_block(ctx, at, block)
+
+
+def arm_block(ctx: Context, at: BlockId, block: Block) -> None:
+    if deadlines := [until_ms for _, until_ms in block.waits if until_ms > OVERDUE]:
+        ctx.timers.arm(CHILDREN_TIMER, at, min(deadlines))
+    else:
+        ctx.timers.disarm(CHILDREN_TIMER, at)
+
+
+def mark_overdue(ctx: Context, tables: LockTables, at: BlockId) -> None:
+    """Handle the timer of a block."""
+    waits = tables.blocks.rows[at].waits
+    set_waits(
+        ctx, tables, at, [(one, OVERDUE if 0 < ms <= ctx.now_ms else ms) for one, ms in waits]
+    )
+    tables.blocks.review(at)
+
+
+def set_own_wait(ctx: Context, tables: LockTables, at: BlockId, until_ms: int) -> None:
+    """Set the deadline for the children that a block has called itself."""
+    set_waits(ctx, tables, at, {**dict(tables.blocks.rows[at].waits), at[1]: until_ms}.items())
+
+
+def _begin_wait(ctx: Context, tables: LockTables, at: BlockId) -> None:
+    if (at[1], NOT_BEGUN) in tables.blocks.rows[at].waits:
+        has_children = tables.blocks.working_under(at)
+        set_own_wait(ctx, tables, at, ctx.now_ms + MAX_WAIT_MS if has_children else EXPIRED)
+
+
+def _remove(ctx: Context, tables: LockTables, at: BlockId) -> Block:
+    ctx.timers.disarm(CHILDREN_TIMER, at)
+    return tables.blocks.remove(at)
+
+
+def predecessor(tables: LockTables, serial: int, block: Block) -> BlockId | None:
+    """Return the block of a task that keeps the lock which `block` wants only from other runs."""
+    blocks = tables.blocks
+    for at in () if blocks.awaited_by(serial) else blocks.of(serial):
+        old = blocks.rows[at]
+        if old.stage == _ENDED and old.name == block.name and is_held_back(tables, at):
+            is_alone = block.shared or share_count(tables, block.name) <= 1
+            if is_alone and len(blocks.open_waits(at)) <= _MAX_INHERITED_WAITS:
+                return at
+    return None
+
+
+def take_over(ctx: Context, tables: LockTables, old: BlockId, at: BlockId) -> None:
+    """Give a block the lock and the waits of its `predecessor`. An exclusive lock stays exclusive,
+    because the children may still write."""
+    block, lock = tables.blocks.rows.edit(at), held_by_block(tables, old, tables.blocks.rows[old])
+    assert lock is not None
+    vacate(ctx, tables, at, block)
+    block.shared = block.shared and lock.permits > 0
+    set_waits(ctx, tables, at, [*tables.blocks.open_waits(old), (at[1], NOT_BEGUN)])
+    transfer(ctx, tables, lock, contender_of(at, block))
+    _remove(ctx, tables, old)
 
 
 def waiter_of(tables: LockTables, at: BlockId, block: Block) -> Waiter | None:
@@ -73,14 +155,19 @@ def end_block(ctx: Context, tables: LockTables, at: BlockId) -> None:
     """Remove a block, if it exists, as soon as it is not held back."""
     if at not in tables.blocks.rows:
         return
+    _begin_wait(ctx, tables, at)
     if is_held_back(tables, at):
-        tables.blocks.rows.edit(at).stage = _ENDED
+        block = tables.blocks.rows.edit(at)
+        if block.waits and block.stage != _ENDED:  # another branch of its task may want the lock
+            tables.blocks.review((at[0], 0))
+        block.stage = _ENDED
     else:
-        vacate(ctx, tables, at, tables.blocks.remove(at))
+        vacate(ctx, tables, at, _remove(ctx, tables, at))
 
 
 def set_aside(ctx: Context, tables: LockTables, at: BlockId) -> None:
     """Vacate a block whose task may be retried, unless it is held back."""
+    _begin_wait(ctx, tables, at)
     if is_held_back(tables, at):
         return
     block = tables.blocks.rows.edit(at)
@@ -97,6 +184,8 @@ def resume_blocks(ctx: Context, tables: LockTables, serial: int) -> None:
     unheld = [at for at in own if held_by_block(tables, at, blocks.rows[at]) is None]
     for at in own:
         block = blocks.rows[at]
+        if block.waits and block.stage != _ENDED:
+            set_own_wait(ctx, tables, at, NOT_BEGUN)
         if block.stage == _SET_ASIDE:
             blocks.rows.edit(at).stage = _WAITING
             settle_lock(ctx, tables, block.name)
@@ -111,7 +200,7 @@ def resume_blocks(ctx: Context, tables: LockTables, serial: int) -> None:
                 grant(ctx, tables, contender)
                 review(ctx, tables, block.name)
             else:
-                blocks.remove(at)
+                _remove(ctx, tables, at)
     if ctx.level >= PROVISIONAL_LEVEL and any(at not in blocks.rows for at in unheld):
         for at in [one for one in unheld if one in blocks.rows]:
             blocks.rows.edit(at).is_provisional = True

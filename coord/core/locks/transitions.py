@@ -87,6 +87,17 @@ def regrant(ctx: Context, tables: LockTables, lock: Lock) -> None:
     _note_grant(tables, lock)
 
 
+def transfer(ctx: Context, tables: LockTables, lock: Lock, contender: Waiter) -> None:
+    """Replace a grant by that of a contender which is in no queue, ahead of all waiters."""
+    if lock.permits:
+        end_share(ctx, tables, (lock.name, lock.token))
+    else:
+        tables.let_go(tables.locks.remove(lock.name), LOCK, lock.name)
+        ctx.emit(LockEvent.ENDED, str(lock.token))
+    grant(ctx, tables, contender)
+    review(ctx, tables, lock.name)
+
+
 def _index_share(tables: LockTables, share: Lock) -> None:
     name = share.name
     tables.hold(share, SHARE, (name, share.token))

@@ -46,7 +46,7 @@ from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.conflicts import check_use
-from coord.core.tasks.legacy import DEBOUNCE_TRIM
+from coord.core.tasks.legacy import STORED_TASK_TRIMS
 from coord.core.tasks.mail import RECOVERY_LEVEL
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
@@ -245,5 +245,5 @@ SET_AGENT: Final = CommandSpec(
     ),
     validate=_validate_agent,
     grows=_declares,
-    trims=(Trim(DECLARATIONS_LEVEL, without_declarer, optional=True), DEBOUNCE_TRIM),
+    trims=(Trim(DECLARATIONS_LEVEL, without_declarer, optional=True), *STORED_TASK_TRIMS),
 )

@@ -28,10 +28,11 @@ from coord.core.journal.calls import (
 from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import ENTRY_US
 from coord.core.locks.blocks import SURVIVING_LEVEL, Block, Stage
-from coord.core.locks.of_runs import contender_of, end_block, is_free
+from coord.core.locks.of_runs import contender_of, end_block, is_free, predecessor, take_over
 from coord.core.locks.state import waiter_count
 from coord.core.locks.transitions import enter_queue, grant, settle_lock
 from coord.core.run_locks import outcomes
+from coord.core.run_locks.children import make_way
 from coord.core.run_locks.jobs import do_due, follow, has_due
 from coord.core.run_locks.state import RunLockTables, check, make_tables, rebuild, tables_size
 from coord.core.state import State
@@ -98,12 +99,18 @@ def _enter(ctx: Context, tables: RunLockTables, command: EnterLock) -> Rejected 
         return refused
     for earlier in tables.blocks.of(task.serial):  # a new request shows that the task continues
         tables.blocks.rows.edit(earlier).is_provisional = False
+    make_way(ctx, tables, task.serial, block.name)
     at = task.serial, ctx.next_revision()
     contender, outcome = contender_of(at, block), outcomes.QUEUED
     if is_free(ctx, tables.locks, contender):
         block.stage = int(Stage.ENTERED)
         tables.blocks.add(at, block)
         outcome = outcomes.granted(grant(ctx, tables.locks, contender).token)
+    elif old := predecessor(tables.locks, task.serial, block):
+        block.stage = int(Stage.ENTERED)
+        tables.blocks.add(at, block)
+        take_over(ctx, tables.locks, old, at)
+        outcome = outcomes.granted(tables.blocks.rows[at].token)
     elif command.wait_ms == 0:
         outcome = outcomes.timed_out(tables.locks, block)
     else:

@@ -10,10 +10,18 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.journal_blocks import LOCK_SIGNAL
 from coord.core.children.jobs import signal_parent
-from coord.core.locks.blocks import STOPPING_LEVEL, BlockId, Stage
-from coord.core.locks.of_runs import end_block, held_by_block, set_aside, waiter_of
+from coord.core.locks.blocks import OVERDUE, STOPPING_LEVEL, BlockId, Stage
+from coord.core.locks.of_runs import (
+    end_block,
+    held_by_block,
+    predecessor,
+    set_aside,
+    take_over,
+    waiter_of,
+)
 from coord.core.locks.transitions import admit
 from coord.core.run_locks import outcomes
+from coord.core.run_locks.children import expire_waits
 from coord.core.run_locks.deadlocks import Search
 from coord.core.run_locks.state import RunLockTables
 from coord.core.tasks.attempts import stopping
@@ -63,6 +71,8 @@ def _is_cancelling_children(ctx: Context, tables: RunLockTables, serial: int) ->
 
 
 def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
+    if any(until_ms == OVERDUE for _, until_ms in tables.blocks.rows[at].waits):
+        expire_waits(ctx, tables, at)
     block, task = tables.blocks.rows[at], tables.tasks.tasks.get(at[0])
     stopping.finish_if_unlocked(ctx, tables.tasks, at[0])
     if block.stage == Stage.ENDED:
@@ -96,6 +106,13 @@ def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
             else:
                 set_aside(ctx, tables.locks, at)
         return len(blocks)
+    for at in tables.blocks.of(serial) if len(tables.blocks.working) else ():
+        block = tables.blocks.rows.get(at)
+        if block is None or waiter_of(tables.locks, at, block) is None:
+            continue
+        if old := predecessor(tables.locks, serial, block):
+            take_over(ctx, tables.locks, old, at)
+            _review_block(ctx, tables, at)
     search = Search(ctx, tables)
     if (found := search.victim(serial)) is not None:
         _refuse(ctx, tables, found[0], outcomes.deadlocked(found[1]))

@@ -12,7 +12,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.table import Table
 from coord.core.journal.state import JournalTables
 from coord.core.locks.blocks import STOPPING_LEVEL, Stage, block_in
-from coord.core.locks.of_runs import held_by_block, is_held_back, waiter_of
+from coord.core.locks.of_runs import arm_block, held_by_block, is_held_back, waiter_of
 from coord.core.locks.state import Lock, LockTables, Waiter
 from coord.core.sessions.state import held_by
 from coord.core.state import State
@@ -46,6 +46,7 @@ def rebuild(ctx: Context, tables: RunLockTables) -> None:
     """Rebuild the data that is derived from the rows of blocks."""
     for at, block in tables.blocks.rows.items():
         tables.blocks.index(at, block)
+        arm_block(ctx, at, block)
     for serial, row in tables.blocks.stopping.items():
         stopping.index(ctx, tables.tasks, serial, row)
 

@@ -67,7 +67,7 @@ from coord.core.scheduling.declarations import (
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.labels import SCHEDULES_LEVEL
-from coord.core.tasks.legacy import DEBOUNCE_TRIM
+from coord.core.tasks.legacy import STORED_TASK_TRIMS
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.workflows.definitions.validation import check_attributes
@@ -302,7 +302,7 @@ PUT: Final = CommandSpec(
     validate=_validate_put,
     grows=always,
     continues=_exists,
-    trims=(Trim(DECLARATIONS_LEVEL, _without_level_9, optional=True), DEBOUNCE_TRIM),
+    trims=(Trim(DECLARATIONS_LEVEL, _without_level_9, optional=True), *STORED_TASK_TRIMS),
 )
 
 

@@ -22,6 +22,7 @@ from coord.core.schedules.records import (
     encode_schedule,
 )
 from coord.core.state import State
+from coord.core.tasks.controls import SCHEDULE, Turn
 from coord.core.tasks.labels import SCHEDULES_LEVEL
 from coord.core.tasks.overlap import ScheduledRun
 from coord.core.tasks.records import task_id_of
@@ -128,6 +129,12 @@ class ScheduleTables:
             return dict(schedule.target.options).get("queue") == run.target
         stored = find_definition(self.flows, run.schedule[0], schedule.target.definition)
         return stored is not None and stored.definition.name == run.target
+
+    def turn_of(self, run: ScheduledRun | None) -> Turn | None:
+        if run is None or not self.is_exclusive(run):
+            return None
+        last = self.schedules[run.schedule].last_run
+        return Turn(SCHEDULE, *run.schedule) if last and last.serial == run.serial else None
 
     def check(self, run: ScheduledRun) -> Rejected | None:
         other = self.open_run(self.schedules[run.schedule]) if self.is_exclusive(run) else None

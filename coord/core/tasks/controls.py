@@ -8,12 +8,38 @@ The methods here change only these tables, so they can be called in the middle o
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final
 
+from coord.common.records import NamedTuple
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.locks.blocks import BlockId
 
 CONTROLS_LEVEL: Final = 12
+TURN_TIMER: Final = 344  # ident: serial of a run that keeps its turns
+EXIT_TIMER: Final = 345  # ident: serial of a dead run with `clean_up_after_ms`
+
+# The kinds of turns. They are stored.
+TASK_KEY: Final = "task"
+WORKFLOW_KEY: Final = "workflow"
+SCHEDULE: Final = "schedule"
+
+
+class Turn(NamedTuple):
+    """A concurrency key or a schedule, whose runs start one after another."""
+
+    kind: str
+    namespace: str
+    name: str  # of the queue, the workflow definition or the schedule
+    key: str = ""
+
+
+class KeptTurns(NamedTuple):
+    """The turns that a run keeps after its end, for its cleanups."""
+
+    until_ms: int
+    turns: tuple[Turn, ...]
 
 
 class Relation:
@@ -45,19 +71,54 @@ class Relation:
 class Controls:
     """An exit, and the pause of a completed run, stay until the run's last child is purged."""
 
-    __slots__ = ("active", "due", "exits", "held", "pauses", "pending")
+    __slots__ = (
+        "active",
+        "covered",
+        "due",
+        "exiting",
+        "exits",
+        "held",
+        "keepers",
+        "kept",
+        "pauses",
+        "pending",
+    )
 
     def __init__(self) -> None:
         self.pauses: Table[int, bool] = Table("paused_runs", _encode, _decode, place=640)
-        self.held = Relation("held_tasks", 641)  # by the paused run
+        # By the paused run, or by the negated serial of the run that keeps their turn.
+        self.held = Relation("held_tasks", 641)
         self.pending = Relation("pending_cleanups", 642)  # by their run
         self.active = Relation("active_descendants", 643)  # by their caller
         # The state in which a run has exited. It can no longer be retried.
         self.exits: Table[int, int] = Table("exited_runs", _encode, _decode, place=644)
         self.due: Table[int, bool] = Table("controls_due", _encode, _decode, place=645)
+        # For these three, see `coord.core.tasks.covering`. `exiting` has the time of the exit.
+        self.covered: Table[int, tuple[BlockId, ...]] = Table(
+            "covered_work", _encode, _decode_covers, place=646
+        )
+        self.kept: Table[int, KeptTurns] = Table(
+            "kept_turns", _encode_kept, _decode_kept, place=647
+        )
+        self.exiting: Table[int, int] = Table("exiting_runs", _encode, _decode, place=648)
+        # ---- derived
+        self.keepers: SortedKeys[tuple[Turn, int]] = SortedKeys()
 
     def tables(self) -> list[Table[Any, Any]]:
-        return [self.pauses, *[one.rows for one in self.relations()], self.exits, self.due]
+        relations = [one.rows for one in self.relations()]
+        return [
+            self.pauses,
+            *relations,
+            self.exits,
+            self.due,
+            self.covered,
+            self.kept,
+            self.exiting,
+        ]
+
+    def keepers_of(self, turn: Turn) -> Iterator[int]:
+        """Yield the runs that keep a turn."""
+        return (run for _, run in self.keepers.between((turn, 0), (turn, 1 << 64)))
 
     def relations(self) -> tuple[Relation, ...]:
         return self.held, self.pending, self.active
@@ -67,8 +128,9 @@ class Controls:
         return self.pending.rows.size > 0 and self.pending.newest(serial) > 0
 
     def is_awaited(self, serial: int) -> bool:
-        """Return whether a cleanup waits for the work of a task or workflow."""
-        return self.has_cleanups(serial) or serial in self.active.rows
+        """Return whether the work below a task or workflow is tracked, for a cleanup's sake."""
+        is_cleaning = serial in self.exits and serial in self.covered
+        return is_cleaning or self.has_cleanups(serial) or serial in self.active.rows
 
     def exit(self, serial: int, state: int) -> None:
         """Let the cleanups of a run start once its work has stopped."""
@@ -79,6 +141,7 @@ class Controls:
     def review(self, serial: int) -> None:
         """Make a task or workflow due, if any row depends on it."""
         matters = serial in self.exits or serial in self.active.rows or self.held.newest(serial)
+        matters = matters or serial in self.covered or serial in self.kept or serial in self.exiting
         if (matters or serial in self.pauses) and serial not in self.due:
             self.due.insert(serial, True)
 
@@ -86,7 +149,8 @@ class Controls:
     def in_use(self) -> bool:
         """False if the end of a task or workflow can change none of these rows."""
         cleanups = self.pending.rows.size or self.active.rows.size or self.exits.size
-        return bool(cleanups or self.pauses.size or self.held.rows.size)
+        waits = self.covered.size or self.kept.size
+        return bool(waits or cleanups or self.pauses.size or self.held.rows.size)
 
 
 def _encode(serial: int, value: Any) -> Row:
@@ -95,3 +159,15 @@ def _encode(serial: int, value: Any) -> Row:
 
 def _decode(row: GivenRow) -> tuple[int, Any]:
     return row[0], row[1]
+
+
+def _decode_covers(row: GivenRow) -> tuple[int, tuple[BlockId, ...]]:
+    return row[0], tuple([(owner, number) for owner, number in row[1]])
+
+
+def _encode_kept(serial: int, kept: KeptTurns) -> Row:
+    return (serial, kept.until_ms, tuple([tuple(one) for one in kept.turns]))
+
+
+def _decode_kept(row: GivenRow) -> tuple[int, KeptTurns]:
+    return row[0], KeptTurns(row[1], tuple([Turn(*one) for one in row[2]]))

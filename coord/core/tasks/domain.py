@@ -15,9 +15,11 @@ from coord.core.tasks.accounting import tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
 from coord.core.tasks.attempts.stopping import STOPPING_TIMER, finish
 from coord.core.tasks.commands import claim, limits, match, priority, queues, reports, submit
+from coord.core.tasks.controls import EXIT_TIMER, TURN_TIMER
 from coord.core.tasks.errors import EARLIER, SENTENCES
 from coord.core.tasks.invariants import check, check_step, mark
 from coord.core.tasks.lifecycle.admitting import Submitted
+from coord.core.tasks.lifecycle.deadlines import expire_turns, give_up
 from coord.core.tasks.queues.chores import go_on, has_chores
 from coord.core.tasks.rebuilding import rebuild
 from coord.core.tasks.records import TASK_TIMER, Task
@@ -89,7 +91,12 @@ TASKS: Final = Domain(
     size=tables_size,
     replies=_REPLIES,
     steps=Steps(mark, check_step),
-    due={TASK_TIMER: expire_task, STOPPING_TIMER: finish},
+    due={
+        TASK_TIMER: expire_task,
+        STOPPING_TIMER: finish,
+        TURN_TIMER: expire_turns,
+        EXIT_TIMER: give_up,
+    },
     holdings={TASK: Holding(lose_held, by_key=False), STOPPING_TIMER: Holding(finish, by_key=True)},
     chore=Chore(2, has_chores, go_on),
     retention=Retention(retention_timers, forget_due),

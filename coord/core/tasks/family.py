@@ -16,6 +16,7 @@ from coord.core.base.context import Context
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.locks.blocks import BlockId
 from coord.core.tasks.controls import Controls
 from coord.core.tasks.records import Task
 
@@ -34,6 +35,8 @@ class Parent(NamedTuple):
     called: bool = False
     hedged: bool = False
     cleanup: bool = False
+    awaited: bool = False
+    lock_blocks: tuple[int, ...] = ()
 
 
 @dataclass(slots=True)
@@ -50,6 +53,7 @@ class Link:
     inherited: tuple[str, ...] = ()  # the labels that a task has from its parent
     observed: bool = False  # the parent has seen it fail; from level 10 on
     cleanup: bool = False  # see `coord.core.tasks.controls`; from level 12 on
+    blocks: tuple[BlockId, ...] = ()  # see `coord.core.tasks.covering`; from level 13 on
 
 
 class JobKind(IntEnum):
@@ -180,6 +184,8 @@ def _decode_names(row: GivenRow) -> tuple[int, tuple[str, ...]]:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+    if link.blocks:
+        return (*row, link.winner, link.inherited, link.observed, link.cleanup, link.blocks)
     if link.cleanup:
         return (*row, link.winner, link.inherited, link.observed, True)
     if link.observed:
@@ -192,7 +198,8 @@ def _encode_link(child: int, link: Link) -> Row:
 def _decode_link(row: GivenRow) -> tuple[int, Link]:
     link = Link(*row[1:7])
     link.inherited = tuple(row[7]) if len(row) > 7 else ()
-    link.observed, link.cleanup = len(row) > 8 and row[8], len(row) > 9
+    link.observed, link.cleanup = len(row) > 8 and row[8], len(row) > 9 and row[9]
+    link.blocks = tuple([(owner, number) for owner, number in row[10]]) if row[10:] else ()
     return row[0], link
 
 

@@ -14,6 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.table import Row
 from coord.core.base.values import Value
+from coord.core.tasks.controls import Turn
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.releases import Lineage
 from coord.core.tasks.spec import TaskSpec
@@ -153,6 +154,14 @@ class Flows(Protocol):
 
     def is_running(self, serial: int) -> bool:
         """Return whether the workflow with this serial has yet to end."""
+        ...
+
+    def turns_of(self, serial: int) -> list[Turn]:
+        """Return the concurrency key and the schedule of a workflow, if it has them."""
+        ...
+
+    def spare_turns(self, serial: int) -> int:
+        """Return how many runs the key of a workflow admits besides it and the older holders."""
         ...
 
     def outermost(self, task: Task) -> int:

@@ -7,7 +7,6 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.request import EventKind
 from coord.core.tasks.records import Task, task_id_of
-from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 
 _MAX_ANCESTORS: Final = 64  # a workflow between two tasks counts as one
@@ -19,6 +18,15 @@ def _owner_of(tables: TaskTables, serial: int, *, or_submitter: bool) -> int:
     if task is not None and task.flow is not None:
         return tables.flows.outermost(task)
     return link.parent if link is not None and (or_submitter or link.called or link.cleanup) else 0
+
+
+def ancestry(tables: TaskTables, serial: int, *, or_submitter: bool = False) -> list[int]:
+    """Return a task or workflow and its nearest callers, the last of which may have been purged."""
+    found: list[int] = []
+    while serial and len(found) <= _MAX_ANCESTORS:
+        found.append(serial)
+        serial = _owner_of(tables, serial, or_submitter=or_submitter)
+    return found
 
 
 def paused_by(tables: TaskTables, serial: int) -> int:
@@ -57,7 +65,7 @@ def set_paused(ctx: Context, tables: TaskTables, serial: int, *, paused: bool) -
 def mark_active(tables: TaskTables, serial: int) -> None:
     """Make the cleanups of its callers wait for a task or workflow, if they have any."""
     controls, path, awaited = tables.family.controls, [], 0
-    for _ in range(_MAX_ANCESTORS if controls.pending.rows.size else 0):
+    for _ in range(_MAX_ANCESTORS if controls.pending.rows.size or controls.covered.size else 0):
         owner = _owner_of(tables, serial, or_submitter=False)
         if not owner or serial in controls.active.rows or serial in controls.pending.rows:
             break
@@ -77,18 +85,3 @@ def is_cleaned_up(tables: TaskTables, serial: int) -> bool:
             break
         serial = _owner_of(tables, serial, or_submitter=False)
     return False
-
-
-def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> None:
-    """Record that a task has finished. A dead one `exits` only when it is cancelled or purged."""
-    controls = tables.family.controls
-    if not controls.in_use:
-        return
-    controls.held.discard(task.serial)
-    controls.review(task.serial)
-    if exits:
-        if task.state is not COMPLETED or task.serial not in tables.family.children:
-            set_paused(ctx, tables, task.serial, paused=False)
-        if controls.has_cleanups(task.serial):  # they precede those of its callers
-            mark_active(tables, task.serial)
-        controls.exit(task.serial, int(task.state))

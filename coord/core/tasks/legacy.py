@@ -234,6 +234,14 @@ DEBOUNCE_TRIM: Final = Trim(9, _without_debounce, optional=True)
 """For schedules and agents, which store the options of a task but never debounce it."""
 
 
+def _without_cleanup_delay(command: Any) -> None:
+    if command.task is not None:
+        command.task = replace(command.task, clean_up_after_ms=0)
+
+
+STORED_TASK_TRIMS: Final = (DEBOUNCE_TRIM, Trim(13, _without_cleanup_delay))
+
+
 def _without_refusing(command: Any) -> None:
     command.refuse_infeasible = False
 

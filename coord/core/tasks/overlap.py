@@ -10,6 +10,7 @@ from typing import Protocol
 from coord.common.records import NamedTuple
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.tasks.controls import Turn
 from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
 from coord.core.tasks.records import Task
 
@@ -36,6 +37,10 @@ class Schedules(Protocol):
 
     def is_exclusive(self, run: ScheduledRun) -> bool:
         """Return whether a run belongs to a schedule that allows only one at a time."""
+        ...
+
+    def turn_of(self, run: ScheduledRun | None) -> Turn | None:
+        """Return the turn of the latest run of such a schedule, and None for any other run."""
         ...
 
     def check(self, run: ScheduledRun) -> Rejected | None:

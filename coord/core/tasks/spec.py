@@ -63,6 +63,7 @@ class TaskSpec:
     cache_ms: int = 0
     debounce_ms: int = 0
     debounce_max_wait_ms: int = 0
+    clean_up_after_ms: int = 0
 
 
 class StoredOptions(NamedTuple):
@@ -89,6 +90,7 @@ class StoredOptions(NamedTuple):
     debounce_user: int = 0  # the revision that created the submitter of a debounced task
     early: int = 0  # see `coord.core.tasks.declared.early`
     explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
+    clean_up_after_ms: int = 0
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:
@@ -112,6 +114,7 @@ def sets_stored_options(spec: TaskSpec) -> bool:
         or spec.cache_ms
         or spec.debounce_ms
         or spec.debounce_max_wait_ms
+        or spec.clean_up_after_ms
     )
 
 
@@ -136,6 +139,7 @@ def stored_options(spec: TaskSpec) -> StoredOptions:
         spec.cache_ms,
         spec.debounce_ms,
         spec.debounce_max_wait_ms,
+        clean_up_after_ms=spec.clean_up_after_ms,
     )
 
 
@@ -159,6 +163,7 @@ def copy_options(options: StoredOptions, spec: TaskSpec) -> None:
     spec.cache_ms = options.cache_ms
     spec.debounce_ms = options.debounce_ms
     spec.debounce_max_wait_ms = options.debounce_max_wait_ms
+    spec.clean_up_after_ms = options.clean_up_after_ms
 
 
 def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
@@ -231,6 +236,8 @@ def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
         return out_of_range("debounce_ms", spec.debounce_ms, 0, 31_622_400_000)
     if spec.debounce_max_wait_ms and not 0 <= spec.debounce_max_wait_ms <= 31_622_400_000:
         return out_of_range("debounce_max_wait_ms", spec.debounce_max_wait_ms, 0, 31_622_400_000)
+    if spec.clean_up_after_ms and not 0 <= spec.clean_up_after_ms <= 31_622_400_000:
+        return out_of_range("clean_up_after_ms", spec.clean_up_after_ms, 0, 31_622_400_000)
     return None
 
 
@@ -257,10 +264,15 @@ def _clear_level_9(spec: TaskSpec) -> None:
     spec.debounce_max_wait_ms = 0
 
 
+def _clear_level_13(spec: TaskSpec) -> None:
+    spec.clean_up_after_ms = 0
+
+
 # A feature level, the function that clears its options, and whether they are advisory.
 OPTION_LEVELS: Final = (
     (3, _clear_level_3, False),
     (8, _clear_level_8, False),
     (8, _clear_advisory_level_8, True),
     (9, _clear_level_9, False),
+    (13, _clear_level_13, False),
 )

@@ -28,6 +28,7 @@ from coord.core.tasks.attempts.requests import settle_lease
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
 from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.controls import CONTROLS_LEVEL
+from coord.core.tasks.covering import keeper_ahead, yield_key
 from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
 from coord.core.tasks.parking import is_kept_from_workers
@@ -95,7 +96,7 @@ def wait_or_ready(
     else:
         task.state = READY
     if tables.family.controls.in_use:
-        _apply_controls(tables, task, had_key=had_key)
+        _apply_controls(ctx, tables, task, had_key=had_key)
     enter(ctx, tables, queue, task)
     if task.mod_revision != task.serial or has_timer(task):  # a new task has none to remove
         arm(ctx, task)
@@ -106,13 +107,17 @@ def wait_or_ready(
         tables.flows.set_aside(task)
 
 
-def _apply_controls(tables: TaskTables, task: Task, *, had_key: bool) -> None:
+def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bool) -> None:
     controls = tables.family.controls
     controls.held.discard(task.serial)
     mark_active(tables, task.serial)
+    if controls.kept.size:
+        yield_key(ctx, tables, task)
     if task.serial in controls.pending.rows:
         task.dies_at_ms = 0  # the total timeout of a cleanup counts from its start
-    elif task.state is READY and (run := holding_pause(tables, task)):
+    elif task.state is READY and (
+        run := holding_pause(tables, task) or -keeper_ahead(tables, task)
+    ):
         controls.held.add(task.serial, run)
         task.holds_key = had_key and not takes_turns(task)
     else:

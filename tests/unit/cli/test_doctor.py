@@ -20,6 +20,7 @@ from coord.client.cluster_types import (
 )
 from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
+from coord.pb import task_pb2
 from tests.support.cli import Cli, make_member
 from tests.support.pages import Page
 
@@ -107,6 +108,7 @@ FAULTS = [
         "token k1",
         evidence(tokens=[token(1), token(1, id="child", created_unix_ms=NOW)]),
     ),
+    ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
     (
         "ownership",
@@ -285,6 +287,7 @@ def answering(cli: Cli, given: Evidence) -> None:
         "topics.list": [],
         "queues.task_types": [],
         "schedules.list": [],
+        "core.read": task_pb2.ListTasksResponse(),
         "auth.list_users": [],
         "auth.list_tokens": [],
     }

@@ -60,6 +60,7 @@ ALL: dict[str, Any] = {
     "cache_ms": 17,
     "debounce_ms": 18,
     "debounce_max_wait_ms": 19,
+    "clean_up_after_ms": 20,
 }
 # How those options are written on the command line that are not `--name value`.
 WRITTEN = {

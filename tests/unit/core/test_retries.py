@@ -59,6 +59,7 @@ EVERY_SETTING = TaskSpec(
     weight=16,
     size=17,
     payload_form=2,
+    clean_up_after_ms=5,
     cache_ms=18,
 )
 

@@ -16,6 +16,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.controls import CONTROLS_LEVEL
+from coord.core.tasks.covering import keeper_ahead
 from coord.core.tasks.flows import Halt
 from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import cancel
@@ -68,6 +69,8 @@ def is_halted(tables: TaskTables, task: Task) -> bool:
     """Return whether a ready task is withheld from all workers."""
     if tables.family.controls.pauses.size and holding_pause(tables, task):
         return True
+    if tables.family.controls.kept.size and keeper_ahead(tables, task):
+        return True
     if task.flow is None or not tables.flows.halted:
         return False
     return bool(tables.flows.halt_of(task) != Halt.NONE)
@@ -85,14 +88,14 @@ def halt_at_claim(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 def halt(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Remove a halted task from its queue. Cancel it if its workflow is stopped; park it if it is
-    ready, and its workflow or an ancestor is paused."""
+    ready, and its workflow or an ancestor is paused, or an earlier run keeps its turn."""
     queue = tables.queues.edit(task.queue)
     how = Halt.NONE if task.flow is None else tables.flows.halt_of(task)
     if how == Halt.STOPPED:
         stop_task(ctx, tables, task)
     elif how == Halt.PAUSED and task.state is READY:
         _park(ctx, tables, queue, tables.tasks.edit(task.serial))
-    elif task.state is READY and holding_pause(tables, task):
+    elif task.state is READY and (holding_pause(tables, task) or keeper_ahead(tables, task)):
         requeue(ctx, tables, queue, tables.tasks.edit(task.serial), 0)
 
 

@@ -28,6 +28,7 @@ from coord.core.tasks.attempts.retrying import forget_retries, note_resumed, set
 from coord.core.tasks.cache.entries import remove_span, span_of
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.commands.shared import named_queue, queue_in
+from coord.core.tasks.covering import pass_keys
 from coord.core.tasks.errors import being_deleted, being_redriven, queue_not_empty, queue_not_found
 from coord.core.tasks.events import EVENTS_LEVEL
 from coord.core.tasks.lifecycle.creation import queue_for_edit
@@ -411,6 +412,7 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
     deleted += _forget_completed(ctx, tables, queue, command.limit - deleted)
     remove_span(ctx, tables, span_of(name), command.limit - deleted)
     remaining = kept_tasks(queue) + queue.stones + queue.cached_results
+    remaining += pass_keys(ctx, tables, name, command.limit)
     if queue.ready.tenants is not None:
         remaining += queue.ready.tenants.clear(command.limit - deleted)
     if not remaining:

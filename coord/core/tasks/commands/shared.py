@@ -16,6 +16,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import Trim
+from coord.core.locks.blocks import OUTLASTING_LEVEL
 from coord.core.scheduling.needs import Needs
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
@@ -90,7 +91,15 @@ def _without_cleanup(command: Any) -> None:
         command.parent = command.parent._replace(cleanup=False)
 
 
-CLEANUP_TRIM: Final = Trim(CONTROLS_LEVEL, _without_cleanup)
+def _without_blocks(command: Any) -> None:
+    if command.parent is not None:
+        command.parent = command.parent._replace(awaited=False, lock_blocks=())
+
+
+PARENT_TRIMS: Final = (
+    Trim(CONTROLS_LEVEL, _without_cleanup),
+    Trim(OUTLASTING_LEVEL, _without_blocks, optional=True),
+)
 
 
 def queue_in(command: Any) -> str:

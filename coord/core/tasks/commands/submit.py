@@ -20,9 +20,9 @@ from coord.core.tasks import legacy
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.causes import note_cancellation
 from coord.core.tasks.commands.shared import (
-    CLEANUP_TRIM,
     FOLLOW_TRIM,
     LIMIT_KEY_US,
+    PARENT_TRIMS,
     SUBMITS,
     SUCCESSORS_US,
     addressed,
@@ -275,7 +275,7 @@ SUBMIT: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.submit_digest,
-    trims=(*legacy.SUBMIT_TRIMS, RECEIPT_TRIM, CLEANUP_TRIM, compression_trim("tasks", "payload")),
+    trims=(*legacy.SUBMIT_TRIMS, RECEIPT_TRIM, *PARENT_TRIMS, compression_trim("tasks", "payload")),
 )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded, session_required
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.domain import Chore, CommandSpec, Domain, Holding, Trim, under_way
+from coord.core.locks.blocks import OUTLASTING_LEVEL
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
@@ -258,6 +260,13 @@ def _without_definitions(command: DeclareTaskTypes) -> None:
     command.code = ""
 
 
+def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
+    types = command.types
+    command.types = tuple(
+        [one._replace(options=replace(one.options, clean_up_after_ms=0)) for one in types]
+    )
+
+
 DECLARE: Final = CommandSpec(
     DeclareTaskTypes,
     _declare,
@@ -271,7 +280,10 @@ DECLARE: Final = CommandSpec(
     cost=_cost,
     grows=_has_types,
     continues=under_way,
-    trims=(Trim(DEFINITIONS_LEVEL, _without_definitions, optional=True),),
+    trims=(
+        Trim(DEFINITIONS_LEVEL, _without_definitions, optional=True),
+        Trim(OUTLASTING_LEVEL, _without_cleanup_delay),
+    ),
 )
 
 

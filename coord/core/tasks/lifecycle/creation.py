@@ -19,6 +19,7 @@ from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.cache.hits import look_up, offer
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.covering import set_covers
 from coord.core.tasks.declared.early import EARLY_LEVEL, marked_if_early
 from coord.core.tasks.family import JobKind
 from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
@@ -98,6 +99,7 @@ def create_task(
         if origin.link is not None:
             task.kept = True
             tables.family.add(serial, replace(origin.link))
+            set_covers(tables, serial, origin.link.blocks)
         if run := origin.cleans_up:
             if not tables.family.controls.has_cleanups(run):
                 tables.family.visit_children(JobKind.AWAIT, run)

@@ -16,8 +16,8 @@ from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_off, task_size
 from coord.core.tasks.attempts import stopping
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.covering import note_end
 from coord.core.tasks.family import TASK_SIGNAL, JobKind
-from coord.core.tasks.holding import note_end
 from coord.core.tasks.lifecycle.hedges import other_copy
 from coord.core.tasks.lifecycle.origins import LIFECYCLE_LEVEL
 from coord.core.tasks.queues.quota import drop_surplus
@@ -193,11 +193,16 @@ def abandon(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         cancel_dead(ctx, tables, queue, task)
         return
     if may_abandon(tables, task):
-        note_end(ctx, tables, task, exits=True)
-        tables.family.visit_children(JobKind.CANCEL, task.serial)
-        ctx.next_revision()
+        exit_dead(ctx, tables, task)
     if blocks_key(task):
         unblock_key(ctx, tables, queue, task)
+
+
+def exit_dead(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Trigger the cleanups of a task that stays dead, and cancel its called children."""
+    note_end(ctx, tables, task, exits=True)
+    tables.family.visit_children(JobKind.CANCEL, task.serial)
+    ctx.next_revision()
 
 
 def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -15,6 +15,7 @@ from coord.core.scheduling.limits.depths import DEPTH_LABEL, INHERITED
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
+from coord.core.tasks.covering import blocks_for_child
 from coord.core.tasks.family import Link, Parent
 from coord.core.tasks.labels import EVENT_LABEL, IDENTITY_LABELS
 from coord.core.tasks.lifecycle import legacy
@@ -44,13 +45,14 @@ def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin 
     labels = _labels_for_children(ctx, tables, task) if inherits and task.labels else ()
     if mark := tables.events.mark_of(task):
         labels = labels_of({**dict(labels), EVENT_LABEL: mark})
+    blocks = blocks_for_child(tables, task, parent)
     return Origin(
         Kind.HEDGE if hedged else Kind.CHILD,
         labels,
         task.needs.fairness_key if inherits and task.needs is not None else "",
         version_in(task.needs),
         trace_of(tables, task),
-        Link(task.serial, False, parent.called, hedged, cleanup=parent.cleanup),
+        Link(task.serial, False, parent.called, hedged, cleanup=parent.cleanup, blocks=blocks),
         holders=holders_from(ctx, tables, task.serial) if task.labels else (),
         lineage=tables.releases.lineage(ctx.level, task),
     )

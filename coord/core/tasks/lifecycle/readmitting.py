@@ -10,6 +10,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.hard_budgets import stop_awaiting
+from coord.core.tasks.covering import note_start
 from coord.core.tasks.errors import lost_hedge, task_cleaned_up
 from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.lifecycle.descendants import note_retry
@@ -76,6 +77,7 @@ def _reopen(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         del tables.finished[task.serial]
     else:
         tables.flows.retried(ctx, task)
+    note_start(ctx, tables, task.serial)
     tables.boards.keep_watches(task.serial)
     tables.extensions.retried(task.serial, ctx.now_ms)
     task.extended = False

@@ -9,7 +9,9 @@ from coord.core.base.context import Context
 from coord.core.base.levels import EXACT_RESTORE_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
+from coord.core.locks.blocks import OUTLASTING_LEVEL
 from coord.core.tasks.causes import stored_error_text
+from coord.core.tasks.controls import WORKFLOW_KEY, Turn
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.releases import Lineage
@@ -32,7 +34,8 @@ from coord.core.workflows.evaluation.cleanup import (
 from coord.core.workflows.evaluation.commits import carry_out, refuse_commit
 from coord.core.workflows.evaluation.node_tasks import pin, unpin
 from coord.core.workflows.evaluation.outcomes import task_ended
-from coord.core.workflows.lifecycle.origins import lineage_of
+from coord.core.workflows.lifecycle.keys import line_name, line_of
+from coord.core.workflows.lifecycle.origins import lineage_of, run_of_workflow
 from coord.core.workflows.lifecycle.transitions import ITSELF, By
 from coord.core.workflows.state.history import note, user_of
 from coord.core.workflows.state.records import (
@@ -182,6 +185,23 @@ class Hooks:
     def is_running(self, serial: int) -> bool:
         """Return whether the workflow with this serial has yet to end."""
         return self._tables.workflows[serial].state not in TERMINAL
+
+    def turns_of(self, serial: int) -> list[Turn]:
+        """Return the concurrency key and the schedule of a workflow, if it has them."""
+        tables, workflow = self._tables, self._tables.workflows[serial]
+        key = workflow.turn and Turn(WORKFLOW_KEY, *line_name(tables, workflow)[:3])
+        schedule = tables.tasks.schedules.turn_of(
+            run_of_workflow(tables, workflow, OUTLASTING_LEVEL)
+        )
+        return [one for one in (key, schedule) if one]
+
+    def spare_turns(self, serial: int) -> int:
+        """Return how many runs the key of a workflow admits besides it and the older holders."""
+        workflow = self._tables.workflows[serial]
+        assert workflow.turn is not None
+        return max(
+            0, workflow.turn.limit - 1 - line_of(self._tables, workflow).older_holders(serial)
+        )
 
     def outermost(self, task: Task) -> int:
         """Return the serial of the task's workflow, or of the outermost workflow around it."""

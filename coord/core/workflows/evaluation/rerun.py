@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.tasks.covering import note_start
 from coord.core.tasks.lifecycle.readmitting import readmit
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
@@ -147,6 +148,7 @@ def _run_again(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     its handlers run again after its next ending."""
     tables.enter_state(workflow, WorkflowState.RUNNING)
     end_extension(ctx, tables, workflow)
+    note_start(ctx, tables.tasks, workflow.serial)
     workflow.resumes, workflow.handlers = workflow.resumes + 1, ()
     workflow.goal, workflow.why, workflow.stopped = 0, NO_REASON, 0
     workflow.revoked_ms = workflow.ended_ms = workflow.ended_wall_ms = 0

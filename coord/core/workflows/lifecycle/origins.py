@@ -65,18 +65,18 @@ def with_inherited(ctx: Context, tables: FlowTables, attributes: Facts, origin: 
 
 def check_overlap(tables: FlowTables, workflow: Workflow, level: int) -> Rejected | None:
     """Refuse to resume or fork a scheduled workflow while a run of its schedule is open."""
-    run = _scheduled(tables, workflow, level)
+    run = run_of_workflow(tables, workflow, level)
     return None if run is None else tables.tasks.schedules.check(run)
 
 
 def join_schedule(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     """Make a resumed or forked workflow the open run of its schedule, if it has one."""
-    run = _scheduled(tables, workflow, ctx.level)
+    run = run_of_workflow(tables, workflow, ctx.level)
     if run is not None:
         tables.tasks.schedules.adopt(run)
 
 
-def _scheduled(tables: FlowTables, workflow: Workflow, level: int) -> ScheduledRun | None:
+def run_of_workflow(tables: FlowTables, workflow: Workflow, level: int) -> ScheduledRun | None:
     if level < LIFECYCLE_LEVEL or not workflow.attributes:
         return None
     target = (workflow.name[0], tables.stored(workflow).definition.name)

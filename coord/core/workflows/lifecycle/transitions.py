@@ -13,6 +13,7 @@ from bisect import insort
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.tasks.covering import keep_turns
 from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.definitions.graph import NO_NODE, Graph
 from coord.core.workflows.definitions.model import Child
@@ -191,6 +192,8 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
     plan_cleanup(ctx, tables, workflow)
     if state is WorkflowState.COMPLETED and not has_pending_handlers(workflow):
         tables.tasks.releases.drop_workflow(workflow.serial)
+    if tables.tasks.family.controls.in_use:
+        keep_turns(ctx, tables.tasks, workflow.serial, tables.tasks.flows.turns_of(workflow.serial))
     if workflow.turn is not None and not blocks_key(workflow):
         leave_line(ctx, tables, workflow)
     arm(ctx, workflow)

@@ -28,7 +28,8 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.commands.shared import CLEANUP_TRIM
+from coord.core.tasks.commands.shared import PARENT_TRIMS
+from coord.core.tasks.covering import note_start
 from coord.core.tasks.extensions import EXTENSIONS_LEVEL
 from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
 from coord.core.tasks.holding import mark_active
@@ -179,6 +180,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
         workflow.kept = True
         tables.tasks.family.add(workflow.serial, replace(origin.link, is_workflow=True))
         mark_active(tables.tasks, workflow.serial)
+        note_start(ctx, tables.tasks, workflow.serial)
     return WorkflowStarted(name[1], False, workflow.serial)
 
 
@@ -250,7 +252,7 @@ START: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.start_digest,
-    trims=(*legacy.START_TRIMS, CLEANUP_TRIM),
+    trims=(*legacy.START_TRIMS, *PARENT_TRIMS),
 )
 
 COMMANDS: Final[tuple[CommandSpec, ...]] = (START,)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.common.task_options.table import OPTIONS
+from coord.core.base.limits import LIMITS
 from coord.core.tasks.family import Parent
 from coord.core.tasks.mail import Receipt
 from coord.core.tasks.spec import TaskSpec
@@ -12,6 +14,7 @@ from coord.pb import task_pb2
 from coord.pb.workflow_pb2 import StartWorkflowRequest
 
 _NAMES: Final = {field: field.name for field in task_pb2.TaskSpec.DESCRIPTOR.fields}
+ZERO_IS_SET: Final = frozenset(one.name for one in OPTIONS if one.zero_is_set)
 
 
 def spec_in(m: task_pb2.TaskSpec) -> TaskSpec:
@@ -24,6 +27,8 @@ def spec_in(m: task_pb2.TaskSpec) -> TaskSpec:
             spec.labels = {key: value[key] for key in value}  # far faster than dict(value)
         elif name == "needs":
             spec.needs = needs_in(value)
+        elif name in ZERO_IS_SET:
+            setattr(spec, name, value or 1)
         else:
             setattr(spec, name, value)
     return spec
@@ -39,4 +44,7 @@ def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None
     if not m.HasField("parent"):
         return None
     one = m.parent
-    return Parent(one.task_id, one.fencing_token, one.called, one.hedged, one.cleanup)
+    flags = one.called, one.hedged, one.cleanup, one.awaited
+    return Parent(
+        one.task_id, one.fencing_token, *flags, tuple(one.lock_blocks[: LIMITS.max_task_locks])
+    )

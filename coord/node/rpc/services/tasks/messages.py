@@ -13,6 +13,7 @@ from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.node.codec.scheduling import needs_message
 from coord.node.codec.tasks.commands import show_gang
+from coord.node.codec.tasks.specs import ZERO_IS_SET
 from coord.node.codec.workflows.inputs import show_place
 from coord.node.rpc.value_reads import ValueReader
 from coord.pb import task_pb2 as pb
@@ -77,6 +78,8 @@ def show_relatives(found: Relatives, shown: pb.TaskInfo | pb.ExplainTaskResponse
 
 def _spec(spec: TaskSpec, payload: bytes) -> pb.TaskSpec:
     shown: Any = dict(zip(_SHOWN, _shown_of(spec), strict=True))
+    for name in ZERO_IS_SET:
+        shown[name] = shown[name] or None
     if spec.needs is not None:
         shown["needs"] = needs_message(spec.needs)
     return pb.TaskSpec(payload=payload, **shown)

@@ -32,8 +32,8 @@ async def search_tasks(
     """Return one page of a search."""
     search, error = request.search, request.search.error.casefold()
     kind, labels, since_ms = search.type, set(search.labels.items()), search.since_unix_ms
-    parked, release = search.parked, search.release
-    is_selective = bool(kind or labels or error or since_ms or parked or release)
+    parked, release, waited_ms = search.parked, search.release, search.cleanups_waited_ms
+    is_selective = bool(kind or labels or error or since_ms or parked or release or waited_ms)
     steps, gave_up_at = 0, 0
 
     def matches(task: Task) -> bool:
@@ -42,6 +42,7 @@ async def search_tasks(
             and task.submitted_wall_ms >= since_ms
             and (not parked or bool(parked_reason(task)) or (search.tried and _is_tried(task)))
             and (not release or (task.release == release and task.state is not TaskState.COMPLETED))
+            and (not waited_ms or _delays_cleanups(backend, task, waited_ms))
             and (not labels or labels.issubset(task.labels))
             and (not error or error in error_text(task).casefold())
         )
@@ -66,6 +67,13 @@ async def search_tasks(
     last = page.items[-1].create_revision if page.more else gave_up_at
     next_id = task_id_of(last) if last else ""
     return pb.ListTasksResponse(tasks=page.items, more=bool(last), next_task_id=next_id)
+
+
+def _delays_cleanups(backend: Backend, task: Task, waited_ms: int) -> bool:
+    controls, serial = backend.state.task_tables.family.controls, task.serial
+    is_old = task.state is TaskState.DEAD and task.since_ms + waited_ms <= backend.clock.now_ms()
+    will_start = serial in controls.exits or serial in controls.exiting
+    return is_old and controls.has_cleanups(serial) and not will_start
 
 
 def _is_tried(task: Task) -> bool:

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file coord/v1/task_spec.proto.
  */
 export const file_coord_v1_task_spec: GenFile = /*@__PURE__*/
-  fileDesc("Chhjb29yZC92MS90YXNrX3NwZWMucHJvdG8SCGNvb3JkLnYxImEKBlBhcmVudBIPCgd0YXNrX2lkGAEgASgJEhUKDWZlbmNpbmdfdG9rZW4YAiABKAQSDgoGY2FsbGVkGAMgASgIEg4KBmhlZGdlZBgEIAEoCBIPCgdjbGVhbnVwGAUgASgIIloKBUNoaWxkEgoKAmlkGAEgASgJEhMKC2lzX3dvcmtmbG93GAIgASgIEg0KBXN0YXRlGAMgASgJEhAKCGZpbmlzaGVkGAQgASgIEg8KB2NsZWFudXAYBSABKAgiWwoJUmVsYXRpdmVzEhYKDnBhcmVudF90YXNrX2lkGAEgASgJEhMKC2NoaWxkX2NvdW50GAIgASgEEiEKCGNoaWxkcmVuGAMgAygLMg8uY29vcmQudjEuQ2hpbGQimwYKCFRhc2tTcGVjEg0KBXF1ZXVlGAEgASgJEg8KB3BheWxvYWQYAiABKAwSEAoIcHJpb3JpdHkYAyABKBESFwoPaWRlbXBvdGVuY3lfa2V5GAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGVsYXlfbXMYBiABKAQSGgoSbm90X2JlZm9yZV91bml4X21zGAcgASgEEhQKDG1heF9hdHRlbXB0cxgIIAEoDRIaChJiYWNrb2ZmX2luaXRpYWxfbXMYCSABKAQSFgoOYmFja29mZl9tYXhfbXMYCiABKAQSIwobYmFja29mZl9tdWx0aXBsaWVyX3Blcm1pbGxlGAsgASgNEhoKEmF0dGVtcHRfdGltZW91dF9tcxgMIAEoBBIbChNwcm9ncmVzc190aW1lb3V0X21zGA0gASgEEhgKEHRvdGFsX3RpbWVvdXRfbXMYDiABKAQSFAoMcmV0ZW50aW9uX21zGA8gASgEEi4KBmxhYmVscxgQIAMoCzIeLmNvb3JkLnYxLlRhc2tTcGVjLkxhYmVsc0VudHJ5EhcKD21heF9sb3N0X2xlYXNlcxgRIAEoDRIeCgVuZWVkcxgSIAEoCzIPLmNvb3JkLnYxLk5lZWRzEiQKHHNjaGVkdWxlX3RvX3N0YXJ0X3RpbWVvdXRfbXMYMiABKAQSHQoVcmV0cnlfaml0dGVyX3Blcm1pbGxlGDMgASgNEisKDG9uX2V4aGF1c3RlZBg0IAEoDjIVLmNvb3JkLnYxLk9uRXhoYXVzdGVkEhMKC2RlYWRsaW5lX21zGB4gASgEEg4KBndlaWdodBgfIAEoBBIMCgRzaXplGCAgASgEEisKDHBheWxvYWRfZm9ybRgoIAEoDjIVLmNvb3JkLnYxLlBheWxvYWRGb3JtEhEKCGNhY2hlX21zGJgCIAEoBBIUCgtkZWJvdW5jZV9tcxiiAiABKAQSHQoUZGVib3VuY2VfbWF4X3dhaXRfbXMYowIgASgEGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEqUgoLT25FeGhhdXN0ZWQSFQoRT05fRVhIQVVTVEVEX0RFQUQQABIWChJPTl9FWEhBVVNURURfUEFVU0UQARIUChBPTl9FWEhBVVNURURfQVNLEAIqcwoLUGF5bG9hZEZvcm0SHAoYUEFZTE9BRF9GT1JNX1VOU1BFQ0lGSUVEEAASFwoTUEFZTE9BRF9GT1JNX1NJTkdMRRABEhYKElBBWUxPQURfRk9STV9OQU1FRBACEhUKEVBBWUxPQURfRk9STV9OT05FEANCOAoIY29vcmQudjFCElRhc2tTcGVjT3V0ZXJDbGFzc1oYY29vcmRwYi9jb29yZC92MTtjb29yZHYxYgZwcm90bzM", [file_coord_v1_scheduling]);
+  fileDesc("Chhjb29yZC92MS90YXNrX3NwZWMucHJvdG8SCGNvb3JkLnYxIocBCgZQYXJlbnQSDwoHdGFza19pZBgBIAEoCRIVCg1mZW5jaW5nX3Rva2VuGAIgASgEEg4KBmNhbGxlZBgDIAEoCBIOCgZoZWRnZWQYBCABKAgSDwoHY2xlYW51cBgFIAEoCBIPCgdhd2FpdGVkGAYgASgIEhMKC2xvY2tfYmxvY2tzGAcgAygEIloKBUNoaWxkEgoKAmlkGAEgASgJEhMKC2lzX3dvcmtmbG93GAIgASgIEg0KBXN0YXRlGAMgASgJEhAKCGZpbmlzaGVkGAQgASgIEg8KB2NsZWFudXAYBSABKAgiWwoJUmVsYXRpdmVzEhYKDnBhcmVudF90YXNrX2lkGAEgASgJEhMKC2NoaWxkX2NvdW50GAIgASgEEiEKCGNoaWxkcmVuGAMgAygLMg8uY29vcmQudjEuQ2hpbGQi0gYKCFRhc2tTcGVjEg0KBXF1ZXVlGAEgASgJEg8KB3BheWxvYWQYAiABKAwSEAoIcHJpb3JpdHkYAyABKBESFwoPaWRlbXBvdGVuY3lfa2V5GAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGVsYXlfbXMYBiABKAQSGgoSbm90X2JlZm9yZV91bml4X21zGAcgASgEEhQKDG1heF9hdHRlbXB0cxgIIAEoDRIaChJiYWNrb2ZmX2luaXRpYWxfbXMYCSABKAQSFgoOYmFja29mZl9tYXhfbXMYCiABKAQSIwobYmFja29mZl9tdWx0aXBsaWVyX3Blcm1pbGxlGAsgASgNEhoKEmF0dGVtcHRfdGltZW91dF9tcxgMIAEoBBIbChNwcm9ncmVzc190aW1lb3V0X21zGA0gASgEEhgKEHRvdGFsX3RpbWVvdXRfbXMYDiABKAQSFAoMcmV0ZW50aW9uX21zGA8gASgEEi4KBmxhYmVscxgQIAMoCzIeLmNvb3JkLnYxLlRhc2tTcGVjLkxhYmVsc0VudHJ5EhcKD21heF9sb3N0X2xlYXNlcxgRIAEoDRIeCgVuZWVkcxgSIAEoCzIPLmNvb3JkLnYxLk5lZWRzEiQKHHNjaGVkdWxlX3RvX3N0YXJ0X3RpbWVvdXRfbXMYMiABKAQSHQoVcmV0cnlfaml0dGVyX3Blcm1pbGxlGDMgASgNEisKDG9uX2V4aGF1c3RlZBg0IAEoDjIVLmNvb3JkLnYxLk9uRXhoYXVzdGVkEhMKC2RlYWRsaW5lX21zGB4gASgEEg4KBndlaWdodBgfIAEoBBIMCgRzaXplGCAgASgEEisKDHBheWxvYWRfZm9ybRgoIAEoDjIVLmNvb3JkLnYxLlBheWxvYWRGb3JtEhEKCGNhY2hlX21zGJgCIAEoBBIUCgtkZWJvdW5jZV9tcxiiAiABKAQSHQoUZGVib3VuY2VfbWF4X3dhaXRfbXMYowIgASgEEh8KEWNsZWFuX3VwX2FmdGVyX21zGKwCIAEoBEgAiAEBGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCFAoSX2NsZWFuX3VwX2FmdGVyX21zKlIKC09uRXhoYXVzdGVkEhUKEU9OX0VYSEFVU1RFRF9ERUFEEAASFgoST05fRVhIQVVTVEVEX1BBVVNFEAESFAoQT05fRVhIQVVTVEVEX0FTSxACKnMKC1BheWxvYWRGb3JtEhwKGFBBWUxPQURfRk9STV9VTlNQRUNJRklFRBAAEhcKE1BBWUxPQURfRk9STV9TSU5HTEUQARIWChJQQVlMT0FEX0ZPUk1fTkFNRUQQAhIVChFQQVlMT0FEX0ZPUk1fTk9ORRADQjgKCGNvb3JkLnYxQhJUYXNrU3BlY091dGVyQ2xhc3NaGGNvb3JkcGIvY29vcmQvdjE7Y29vcmR2MWIGcHJvdG8z", [file_coord_v1_scheduling]);
 
 /**
  * The task on whose behalf tasks are submitted or a workflow is started. The caller must hold it.
@@ -58,6 +58,22 @@ export type Parent = Message<"coord.v1.Parent"> & {
    * @generated from field: bool cleanup = 5;
    */
   cleanup: boolean;
+
+  /**
+   * With `called`: the parent waits for the children, as in ctx.call. The locks that wait for the
+   * parent then wait for them too. Ignored below feature level 13.
+   *
+   * @generated from field: bool awaited = 6;
+   */
+  awaited: boolean;
+
+  /**
+   * With `awaited`: the parent's blocks (see Locks/Enter) around the call. Each keeps its lock from
+   * other runs until the children have ended, for at most five minutes after its own end.
+   *
+   * @generated from field: repeated uint64 lock_blocks = 7;
+   */
+  lockBlocks: bigint[];
 };
 
 /**
@@ -350,6 +366,15 @@ export type TaskSpec = Message<"coord.v1.TaskSpec"> & {
    * @generated from field: uint64 debounce_max_wait_ms = 291;
    */
   debounceMaxWaitMs: bigint;
+
+  /**
+   * A dead task with pending cleanups can be retried for this long. Then its called children are
+   * cancelled, and the cleanups start. 0 and 1 = immediately, and both are stored as 1. Unset = when
+   * the task is cancelled or purged. Requires feature level 13.
+   *
+   * @generated from field: optional uint64 clean_up_after_ms = 300;
+   */
+  cleanUpAfterMs?: bigint | undefined;
 };
 
 /**
