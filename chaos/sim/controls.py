@@ -122,4 +122,11 @@ def _is_held(task: Task) -> bool:
 
 
 def _has_exited(state: State, serial: int) -> bool:
-    return serial not in state.tasks or state.tasks[serial].state in (COMPLETED, CANCELLED)
+    task = state.tasks.get(serial)
+    if task is None or task.state in (COMPLETED, CANCELLED):
+        return True
+    family, after_ms = state.task_tables.family, task.options.clean_up_after_ms
+    is_due = after_ms == 1 or 0 < after_ms <= state.now_ms - task.since_ms  # 1 is immediately
+    return (
+        task.finished and is_due and any(map(family.is_cleanup, family.children.get(serial) or ()))
+    )

@@ -6,6 +6,7 @@ They judge the holders and queues of locks by the log's commands and the tasks' 
 - A block loses its lock only through its exit, an operator, a restore, or the end or restart of its
   run. It never gets it back after a holder that it would have excluded.
 - A lock and a retry wait for the worker of an interrupted attempt: see `chaos.sim.stopping`.
+- A lock waits for the children that were called in its block: see `chaos.sim.waiting`.
 - No waiter is forgotten: a suspended run is in the queues that it waits for, the head of a queue
   does not wait for a free lock, and no deadlock remains."""
 
@@ -18,6 +19,7 @@ from typing import Any, Final
 
 from chaos.sim.controls import ControlChecks
 from chaos.sim.stopping import StopChecks
+from chaos.sim.waiting import WaitChecks, descendants
 from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
@@ -81,6 +83,7 @@ class LockChecks:
         self._left: set[_Grant] = set()  # whose blocks have ended, but that may wait for a worker
         self._seen: set[tuple[int, int]] = set()  # sessions and sequence numbers
         self._stops = StopChecks()
+        self._waits = WaitChecks()
         self._controls = ControlChecks()
         self._has_controls = False
 
@@ -97,6 +100,7 @@ class LockChecks:
         held = {one.block: one.name[1] for one in self._grants.values() if one.block}
         told = {at: name for at, name in held.items() if _was_told(state, at)}
         wrong += self._stops.check(state, commands, held, told)
+        wrong += self._waits.check(state, commands, held, told)
         if self._has_controls:
             wrong += self._controls.check(state, commands, is_settled=not machine.has_chores)
         if not machine.has_chores and not state.ctx.restoring:
@@ -149,8 +153,18 @@ class LockChecks:
         for grant in self._grants.values():
             if grant.block is None or state.lock_tables.blocks.awaited_by(grant.block[0]):
                 continue
+            has_called = state.lock_tables.blocks.rows[grant.block].waits
+            if has_called and _has_work_below(state, grant.block[0]):
+                continue
             if grant in self._left or state.tasks[grant.block[0]].finished:
                 yield f"block {grant.block} holds lock {grant.name[1]} after the end of its task"
+
+
+def _has_work_below(state: State, serial: int) -> bool:
+    stopping = state.lock_tables.blocks.stopping
+    if serial not in state.tasks and stopping.size:  # its descendants may have been purged too
+        return True
+    return any(not one.finished or one.serial in stopping for one in descendants(state, serial))
 
 
 def _held(state: State) -> list[Lock]:

@@ -48,6 +48,11 @@ async def leaks_a_child(original, ctx, function, *args):
 
 # For each law: a case, a function of the product, and its replacement, which gets the original.
 BUGS = {
+    "nothing_of_a_run_acts_after_the_next_holder_has_begun": (
+        "submit+cleanup+ordered+cancel",
+        "coord.core.tasks.covering.keep_turns",
+        returns(None),
+    ),
     "a_paused_task_starts_nothing": (
         "submit+pause",
         "coord.core.children.controls.set_paused",
@@ -222,3 +227,9 @@ async def test_a_law_catches_its_bug(law, monkeypatch):
 async def test_a_worker_that_confirms_its_stop_too_early_is_caught(monkeypatch):
     monkeypatch.setattr("agentnode.base.work.activity.Activity.must_stop", lambda self: False)
     assert "was still stopping" in (await judge("submit+lock+strict+revive")).report()
+
+
+@pytest.mark.slow
+async def test_a_lock_that_ignores_its_children_is_caught(monkeypatch):
+    monkeypatch.setattr("agentnode.replay.calls.locks.Locks.numbers_around", lambda self: ())
+    assert "had got the lock" in (await judge("submit+lock+strict+cancel")).report()

@@ -14,6 +14,8 @@ CONTROLS = "coord.core.tasks.controls.Controls"
 BUGS = [
     ("claimed during a pause", "coord.core.tasks.holding.paused_by"),
     ("started before", "coord.core.tasks.transitions.mark_active"),
+    ("passed on before child", "coord.core.locks.of_runs._begin_wait"),
+    ("got its key before", "coord.core.tasks.covering.keep_turns"),
     ("has not started", f"{CONTROLS}.exit"),
     (
         "retried after its cleanup|started before",
@@ -25,6 +27,8 @@ BUGS = [
 @pytest.mark.parametrize(("violation", "function"), BUGS)
 def test_a_planted_bug_is_caught(violation, function, monkeypatch):
     monkeypatch.setattr(function, lambda *_, **__: None)
+    if "mark_active" in function:  # a key would pass on too early first
+        monkeypatch.setattr("chaos.sim.waiting.WaitChecks.check", lambda *_: [])
     monkeypatch.setattr("tests.support.lock_trials.check_state", lambda *_: None)
     with pytest.raises(Violation, match=violation):  # noqa: PT012 - the first seed that finds it
         for seed in range(20):

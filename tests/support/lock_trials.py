@@ -20,6 +20,7 @@ from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import ResumeCluster
 from coord.core.cluster.hold import RESTORED
 from coord.core.invariants import check_state
+from coord.core.locks.blocks import MAX_WAIT_MS
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands.queues import DeleteQueue
@@ -64,8 +65,11 @@ class LockTrial:
     def _drain(self) -> None:
         for client in self._clients:
             client.drains = True
-        for _ in range(2_000):
+        for step in range(1, 2_001):
             state = self._machine.state
+            controls = state.task_tables.family.controls
+            if step % 300 == 0 and controls.covered.size:  # only its limit ends a circular wait
+                self._now_ms += MAX_WAIT_MS
             if not (left := [one.task_id for one in state.tasks.values() if not one.finished]):
                 return
             self._step()

@@ -1,5 +1,7 @@
 """Each run registers a cleanup between its two calls to the model."""
 
+import asyncio
+
 from agentnode import Context
 from tests.combination.parts import Feature
 
@@ -14,11 +16,14 @@ class Cleanup(Feature):
     def __init__(self, trial):
         super().__init__(trial)
         self.registered, self.ran = set(), []
+        self.removals = []  # the task whose resource was removed, and when
 
     def declare(self, program):
         @program.agent.task(**program.basics)
         async def tidy(ctx: Context, task_id: str) -> None:
             self.ran.append((task_id, ctx.exit_state, self.trial.now()))
+            await asyncio.sleep(5)
+            self.removals.append((task_id, self.trial.now()))
 
         program.tidy = tidy
 
