@@ -135,6 +135,8 @@ async def test_only_a_cancelled_order_is_restocked(project, cluster, shop):
     await cancelled.cancel()
     await collected.signal("collected")
     await cluster.advance(seconds=5)
+    assert "unreserve o1" not in shop.calls  # a request may still be on its way
+    await cluster.advance(seconds=30)
     assert shop.calls == {"reserve o1": 1, "reserve o2": 1, "unreserve o1": 1}
 
 
