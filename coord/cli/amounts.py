@@ -69,8 +69,10 @@ def bound_ms(text: str | None, flag: str) -> int:
     if text is None:
         return 0
     if text.isdecimal() and len(text) != _UNIX_MS_DIGITS:  # it would match everything or nothing
-        raise CommandError(f"{flag} {text} needs a unit, such as {text}min or {text}d", USAGE)
-    if "-" in text or text.isdecimal():
+        is_seconds = len(text) == _UNIX_MS_DIGITS - 3
+        hint = f"; as a Unix time, write {text}000" if is_seconds else ""
+        raise CommandError(f"{flag} {text} needs a unit, such as {text}min or {text}d{hint}", USAGE)
+    if re.search(r"[-:]|\dT\d", text) or text.isdecimal():
         return max(1, unix_ms(text, flag))
     return max(1, time.time_ns() // 1_000_000 - period_ms(text, flag))
 

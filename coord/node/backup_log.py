@@ -203,7 +203,7 @@ class LogBackup:
         end, backups = periods[-1].pieces[-1], periods[-1].backups
         chain = self._chain or _Chain(end, key)
         if not backups or end.chain != chain.end.chain:
-            self._begin_again("the destination lacks a backup or a piece of the log")
+            self._begin_again("the destination lacks a backup or a log file")
         elif any(info.key_id != (key.id if key else "") for info in backups.values()):
             self._begin_again("")
         else:

@@ -175,7 +175,8 @@ async def create(
 def _moment_reached(manifest: Manifest, dropped: int) -> str:
     unix_ms = manifest.created_unix_ms if manifest.source == QUORUM else manifest.state_unix_ms
     later = counted(dropped, "later entry", "later entries")
-    return f"reached {iso_time(unix_ms)} at log entry {manifest.applied_index}; dropped {later}"
+    reached = f"{iso_time(unix_ms)} at log entry {manifest.applied_index}"
+    return f"reached {reached}; the backup drops {later}"
 
 
 @app.command("list", cls=PlainCommand)
@@ -184,7 +185,7 @@ def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) ->
 
     With continuous backups, this also shows the periods that can be restored."""
     out, listing = output_of(ctx, output), list_backups(destination)
-    periods = list(restorable_periods(listing))
+    periods = sorted(restorable_periods(listing), key=lambda one: one["from_unix_ms"])
     if out.is_json:
         problems = [{"path": path, "error": error} for path, error in listing.problems.items()]
         backups = [_as_json(info) for info in listing.backups]
@@ -306,15 +307,19 @@ def keygen(
 
 @contextmanager
 def _cleanup_on_sigterm() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that a job that times out leaves no partial file."""
+    """Treat SIGTERM and SIGHUP like Ctrl-C, so that a job that is ended leaves no files behind."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    numbers = [signal.SIGTERM]
+    if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup
+        numbers.append(signal.SIGHUP)
+    before = {one: signal.signal(one, signal.default_int_handler) for one in numbers}
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, before)
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 def warn_if_incomplete(info: BackupInfo) -> None:

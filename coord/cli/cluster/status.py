@@ -177,7 +177,7 @@ def _show_backup(cli: Remote, backup: BackupStatus) -> None:
     if backup.log_interval_ms:
         start, end = backup.restorable_from_unix_ms, backup.restorable_until_unix_ms
         period = f"{utc_time(start)} to {utc_time(end)}" if end else "no period is known"
-        cli.out.line(f"restorable: {period}; log saved every {duration(backup.log_interval_ms)}")
+        cli.out.line(f"restorable: {period}; log interval {duration(backup.log_interval_ms)}")
     if backup.error:
         cli.out.line(f"ALARM: scheduled backups are failing: {backup.error}")
 

@@ -89,7 +89,7 @@ class Route(NamedTuple):
         if not self.period.pieces:
             cause = cause or f"no log was stored after {self.backups[0]}{until}"
         elif until or self.later:
-            cause = cause or f"the stored log has a gap{until}"
+            cause = cause or f"the stored log has a gap{until} after entry {self.period.last_index}"
         else:
             cause = cause or "it is past the end of the stored log"
         last = iso_time(reached_ms or self.period.until_ms)
@@ -106,7 +106,7 @@ def find_route(listing: Listing, moment: Moment, source: str, first: str = "") -
     routes = sorted(filter(None, found), key=lambda route: route.manifest.created_unix_ms)
     if not routes:
         raise _nothing_before(listing, moment, source, first)
-    route, periods = routes[-1], chain.from_iterable(listing.periods.values())
+    route, periods = routes[-1], list(chain.from_iterable(listing.periods.values()))
     newer = [one.from_ms for one in periods if one.backups and one.from_ms > route.last.until_ms]
     # Each cluster numbers its entries from the start, so an index may mean a newer one.
     if not _succeeds(route, routes[:-1]) or (newer and moment.before_index != NO_LIMIT):
@@ -116,9 +116,15 @@ def find_route(listing: Listing, moment: Moment, source: str, first: str = "") -
             for one in routes
         ]
         raise BackupError(
-            f"{source} has the backups of several clusters; name the backup after which the log "
-            f"is applied: {' or '.join(choices)}"
+            f"{source} has the backups of several clusters; choose a cluster by passing one of "
+            f"its backups: {' or '.join(choices)}"
         )
+    if (
+        moment == Moment()
+        and not route.later
+        and any(one.until_ms > route.period.until_ms and not one.backups for one in periods)
+    ):
+        raise route.unreachable(moment, "a later cluster's log is there, but not its backup")
     return route._replace(successor_ms=min(newer, default=0))
 
 

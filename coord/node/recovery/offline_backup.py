@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncGenerator, Callable, Generator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator, Sequence
 from contextlib import aclosing, closing
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
+from typing import Final
 
 from coord.core.state import State
 from coord.node.history.copier import COPY_LEVEL
@@ -22,6 +23,8 @@ from coord.storage.backup.errors import BackupError
 from coord.storage.backup.locations import Location, open_destination
 from coord.storage.backup.manifest import DIRECTORY, BackupInfo
 from coord.storage.backup.saving import save
+
+_PART_BYTES: Final = 1024 * 1024
 
 
 async def back_up_directory(
@@ -108,6 +111,16 @@ async def parts_of(
         async for part in copy.parts(read_values):
             if part.digest and history:  # the digest ends the backup
                 with closing(history(saved)) as items:
-                    for item in items:
-                        yield pb.BackupPart(history=[item])
+                    while batch := _next_batch(items):
+                        yield pb.BackupPart(history=batch)
             yield part
+
+
+def _next_batch(items: Iterator[bytes]) -> list[bytes]:
+    """Return about a block of items. Each part costs a round trip to the writer's thread."""
+    batch, size = [], 0
+    for item in items:
+        batch.append(item)
+        if (size := size + len(item)) >= _PART_BYTES:
+            break
+    return batch

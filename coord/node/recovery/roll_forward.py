@@ -146,6 +146,12 @@ class _RollForward:
                     continue
                 cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
                 break
+            except BackupError as error:
+                if not isinstance(error.__cause__, FileNotFoundError):
+                    raise
+                raise BackupError(
+                    f"{error}; the cluster may have pruned it, so try again"
+                ) from None
             if manifest.level > HIGHEST_LEVEL:
                 cause = f"the log continues with the newer rules of coord {manifest.version}"
                 break

@@ -36,19 +36,21 @@ def list_destination(destination: Destination, series: str = "") -> Listing:
     """Return what an open destination holds, or only one series. Raises BackupError."""
     by_series: dict[str, list[StoredFile]] = {}
     for file in sorted(destination.files()):
-        if series in ("", own := series_of(file.name)):
+        # macOS puts a ._ file next to each file that it copies to a share.
+        if series in ("", own := series_of(file.name)) and not file.name.startswith("._"):
             by_series.setdefault(own, []).append(file)
     listing = Listing()
     for own, files in by_series.items():
         backups = {}
-        for file in [one for one in files if one.name.endswith(SUFFIX)]:
+        for file in [one for one in files if one.name.endswith(SUFFIX) or not one.size]:
             try:
                 backups[file.name] = _describe(destination, file)
             except BackupError as error:
                 listing.problems[destination.path(file.name)] = str(error)
         listing.backups.extend(backups.values())
         if own:
-            listing.periods[own] = periods_of(backups, pieces_among(one.name for one in files))
+            pieces = pieces_among(one.name for one in files if one.size)
+            listing.periods[own] = periods_of(backups, pieces)
     listing.backups.sort(key=lambda info: (info.manifest.created_unix_ms, info.path))
     return listing
 

@@ -48,7 +48,7 @@ def open_backup(location: Location, key: BackupKey | None = None) -> Iterator[Ba
         reader = BackupReader(read, name, key)
         if reader.manifest.source == LOG:
             raise BackupError(
-                f"{name} is a piece of the log, not a backup; build a backup with "
+                f"{name} is a log file, not a backup; build a backup with "
                 "'coord backup create OUT --from DESTINATION'"
             )
         yield reader

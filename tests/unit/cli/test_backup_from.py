@@ -160,7 +160,7 @@ def test_a_build_that_replays_differently_writes_nothing(cli, monkeypatch):
 def test_before_index_says_how_many_entries_it_drops(cli, stopped, source):
     index, path = last_state(stopped).index - 2, "place" if source == "--from" else stopped.data()
     result = cli("backup", "create", "out", source, str(path), "--before-index", str(index))
-    assert f"at log entry {index - 1}; dropped 3 later entries" in result.out
+    assert f"at log entry {index - 1}; the backup drops 3 later entries" in result.out
     assert verified(result.out.split()[-1]).digest == stopped.seen[index - 1].digest
 
 
@@ -182,6 +182,21 @@ def test_wrong_arguments(cli, words, code, error):
     create_key("key")
     result = cli("backup", "create", "out", *words.split())
     assert (result.code, error in result.err) == (code, True), result.err
+
+
+def test_a_later_cluster_whose_backup_is_missing_is_not_ignored(cli):
+    last = period().pieces[-1]
+    later = last._replace(chain=last.chain.replace("ed-", "ed-0"), until_ms=last.until_ms + 1)
+    shutil.copy(f"place/{last.name}", f"place/{later.name}")
+    assert "but not its backup" in create(cli).err
+
+
+def test_the_companion_files_of_macos_change_nothing(cli, stopped):
+    listed = cli("backup", "list", "place")
+    for name in os.listdir("place"):
+        shutil.copy(__file__, f"place/._{name}")
+    assert cli("backup", "list", "place") == listed
+    assert digest(cli) == last_state(stopped).digest
 
 
 def test_a_piece_is_no_backup(cli):

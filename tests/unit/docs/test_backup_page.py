@@ -48,7 +48,7 @@ async def test_a_past_moment_is_rebuilt(tmp_path: Path, monkeypatch: pytest.Monk
         shell = Shell(nodes.endpoints())
         revisions = [await client.kv.put("k", "earlier")]
         shell.variables |= {"DESTINATION": str(nodes.place), "TIME": str(await nodes.stored())}
-        assert "UTC; log saved every" in await shell.run("coord status")
+        assert "UTC; log interval" in await shell.run("coord status")
         revisions.append(await client.kv.put("k", "latest"))
     await shell.run(PAGE.block("--until"))
     rebuilt = [list_backups(folder).backups[0] for folder in ("earlier", "latest")]
