@@ -193,7 +193,7 @@ def _task_field(option: Option) -> tuple[Any, Any]:
         return Annotated[dict[Name, Amount], at_most], {}
     also = "0 (the default) or " if option.min > 0 else ""
     number = Milliseconds if option.type == "duration" else int
-    checked = Annotated[number, AfterValidator(_within(option.min, option.max, also))]
+    checked: Any = Annotated[number, AfterValidator(_within(option.min, option.max, also))]
     if option.zero_is_set:
         return Annotated[checked, AfterValidator(lambda value: value or 1)], 0
     return checked, 0
