@@ -331,6 +331,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.storage.wal",
     ),
     "bench.scenarios.explore": ("agentnode", "coord.testing"),
+    "bench.scenarios.recovery": ("coord.storage.backup",),
     "bench.state": (
         "coord.security.channels",
         "coord.localcluster",

@@ -17,7 +17,6 @@ from bench.state.probes import wait_for
 from bench.sustained.memory import MB
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
-from coord.node.recovery.moments import iso_time
 from coord.storage.backup.encryption import create_key
 from coord.storage.backup.listing import list_backups
 
@@ -66,7 +65,7 @@ class _Backups:
         memory, began = [0], time.monotonic()
         backup = run_coord(
             *("backup", "create", str(self._folder / "out"), "--from", str(self._place)),
-            *("--until", iso_time(until_ms), "--key-file", str(self._key)),
+            *("--until", str(until_ms), "--key-file", str(self._key)),
             sample=lambda pid: memory.append(anonymous_bytes(pid)),
         )
         seconds, load_s = time.monotonic() - began, (until_ms - from_ms) / 1000
