@@ -26,7 +26,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.batch import Applied, Batch
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
-from coord.core.locks.blocks import BlockId, block_in
+from coord.core.locks.blocks import BlockId, Stage, block_in
 from coord.core.locks.commands import ReleaseLock
 from coord.core.locks.state import PLAIN, Lock, Waiter, kind_of
 from coord.core.machine import Machine
@@ -130,6 +130,10 @@ class LockChecks:
         self._left &= {*now.values()}
         if restores:
             self._overtaken |= self._lost
+            rows = state.lock_tables.blocks.rows  # a restore ends blocks without a journal entry
+            self._left |= {
+                one for one in now.values() if one.block and rows[one.block].stage == Stage.ENDED
+            }
         for token in sorted(now.keys() - before.keys()):
             grant = now[token]
             if token <= self._highest.get(grant.name, 0):

@@ -22,7 +22,7 @@ class Cleanup(Feature):
         @program.agent.task(**program.basics)
         async def tidy(ctx: Context, task_id: str) -> None:
             self.ran.append((task_id, ctx.exit_state, self.trial.now()))
-            await asyncio.sleep(5)
+            await asyncio.sleep(3)  # it must not end just as the event `purge` strikes
             self.removals.append((task_id, self.trial.now()))
 
         program.tidy = tidy
