@@ -16,15 +16,15 @@ from coord.node.history.capture import Capture
 from coord.node.history.store import Store
 from coord.node.history.values import HeldValues
 from coord.node.recovery.history import catch_up
+from coord.node.recovery.scratch_values import ScratchValues
 from coord.node.recovery.seed import BATCH_BYTES
 from coord.node.recovery.verify import checked_history, checked_values, load_state
 from coord.storage.backup.format import BackupReader
 from coord.storage.values.front import Values
-from coord.storage.values.sqlite import SqliteStore
 
 
 class Replay:
-    """Call `load` first, and `close` at the end. All methods block. They raise StorageError or
+    """Call `load` first, and `close` at the end. All methods block. They raise sqlite3.Error or
     OSError if the scratch directory fails."""
 
     def __init__(self, scratch: Path) -> None:
@@ -33,7 +33,7 @@ class Replay:
         self._history = Store(self._history_path)
         self._held = HeldValues(Values())
         self._runs = Capture(self.machine.state, self._held)
-        self._values = SqliteStore(str(scratch / "values"))
+        self._values = ScratchValues(scratch)
         self._new_values: dict[bytes, bytes] = {}
         self._new_bytes = 0
 
@@ -90,6 +90,5 @@ class Replay:
         self._new_bytes += len(stored)
 
     def _write_values(self) -> None:
-        if self._new_values:
-            self._values.write(self._new_values)
+        self._values.write(self._new_values)
         self._new_values, self._new_bytes = {}, 0

@@ -29,7 +29,6 @@ from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.storage.backup.pieces import LogEntry, Piece, read_piece
 from coord.storage.backup.saving import save
 from coord.storage.backup.series import series_of
-from coord.storage.wal import StorageError
 
 Progress = Callable[[int, str, int], None]
 """Takes the work that is done, a description of the current step, and the total work."""
@@ -103,7 +102,7 @@ class _RollForward:
             while (info := await self._pass(out)) is None:
                 self._before_index = self._index
                 gc.collect()  # the first state
-        except (StorageError, *ERRORS) as error:
+        except ERRORS as error:
             raise BackupError(
                 f"cannot use the temporary directory {tempfile.gettempdir()}: {error}; free up "
                 "space there, or set TMPDIR"

@@ -41,13 +41,17 @@ async def save(
     loop = asyncio.get_running_loop()
     # One thread, so that the cleanup follows any write that a cancellation left running.
     thread = ThreadPoolExecutor(1, "coord-backup")
+    writing = loop.run_in_executor(thread, lambda: None)
     try:
-        async for part in parts:
-            await loop.run_in_executor(thread, file.add, part)
+        async for part in parts:  # each is produced while the previous one is compressed
+            await writing
+            writing = loop.run_in_executor(thread, file.add, part)
+        await writing
         if before_commit is not None:
             await before_commit()
         return await loop.run_in_executor(thread, file.commit)
     finally:
+        writing.cancel()
         cleanup = loop.run_in_executor(thread, file.abort)
         thread.shutdown(wait=False)
         await asyncio.wait([cleanup], timeout=_CLEANUP_S)

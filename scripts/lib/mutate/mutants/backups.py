@@ -40,8 +40,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "new-leader-repeats-a-scheduled-backup",
         "coord/node/backup_schedule.py",
-        "slot if slot > done or",
-        "slot if slot >= done or",
+        "if slot > done or",
+        "if slot >= done or",
         "tests/unit/node/test_backup_schedule.py",
     ),
     mutant(
