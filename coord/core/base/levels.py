@@ -124,7 +124,13 @@ new level. The level never goes down.
               tasks and schedules record a retry policy that equals the defaults;
               runs can be paused, and can register cleanups;
               runs are pinned to releases, and operators move them between releases
-    level 13  no new rules yet
+    level 13  a lock waits for the children that were called in its block, and its run can take it
+              back; concurrency keys and schedules wait for the cleanups of a run that has ended;
+              a dead run starts its cleanups after `clean_up_after_ms`;
+              the pause of a mailbox agent applies to its later instances;
+              a paused run can be resumed by its ID after it has been purged;
+              workers stop the graph of a paused run, and receive no message for it;
+              the leader can back up its log continuously
 
 Levels up to 12 are released, so their rules must not change.
 
