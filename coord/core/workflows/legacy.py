@@ -3,12 +3,14 @@ fields that a level does not know, and retries and stops below level 8."""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from coord.core.base.digests import mix_bytes, mix_plain, plain_digest
 from coord.core.base.refusal import Rejected
 from coord.core.base.traces import TRACE_LEVEL
 from coord.core.domain import Trim
+from coord.core.locks.blocks import OUTLASTING_LEVEL
 from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.legacy import (
@@ -83,10 +85,10 @@ def _without_keys(command: Any) -> None:
     command.definition = command.definition._replace(nodes=nodes, keys=None)
 
 
-def _with_earlier_digest(command: Any) -> None:
+def _with_earlier_digest(level: int, command: Any) -> None:
     """A leader with an older build accepts newer fields and ignores them, also for the digest."""
-    if command.at_level_7 is not None:
-        command.source, command.digest = command.at_level_7()
+    if command.before_level is not None:
+        command.source, command.digest = command.before_level(level)
 
 
 def _without_floats(command: Any) -> None:
@@ -113,7 +115,9 @@ def _without_trace(command: Any) -> None:
 PUT_TRIMS: Final = (
     *option_trims(_without_options),
     Trim(LISTS_LEVEL, _without_lists_and_floats),
-    Trim(CLEANUP_LEVEL, _with_earlier_digest, optional=True),
+    # Highest level first, because each of these replaces the result of the previous one.
+    Trim(OUTLASTING_LEVEL, partial(_with_earlier_digest, OUTLASTING_LEVEL), optional=True),
+    Trim(CLEANUP_LEVEL, partial(_with_earlier_digest, CLEANUP_LEVEL), optional=True),
     Trim(CLEANUP_LEVEL, _without_cleanup),
     Trim(KEYS_LEVEL, _without_keys),
 )

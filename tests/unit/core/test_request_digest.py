@@ -163,7 +163,7 @@ def other(value: Any) -> Any:
 def field_names(value: Any) -> list[str]:
     """Without what says the same as another field."""
     names = getattr(value, "__dataclass_fields__", ())
-    said = {"definition", "source", "at_level_7"} if isinstance(value, PutDefinition) else set()
+    said = {"definition", "source", "before_level"} if isinstance(value, PutDefinition) else set()
     return [name for name in names if name not in said]
 
 

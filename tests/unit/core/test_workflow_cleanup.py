@@ -148,6 +148,18 @@ def test_at_level_7_a_logged_definition_is_stored_as_older_builds_store_it() -> 
     assert len(digests) == 1
 
 
+@pytest.mark.parametrize("level", [7, 8, 12, 13])
+def test_a_cleanup_delay_is_part_of_a_logged_definition_from_level_13_on(level: int) -> None:
+    text = "name: w\nnodes: {a: {queue: q%s}}\non_exit: {queue: q%s}"
+    (row,) = [one for one in ROWS if one.kind is WorkflowKind.PUT_DEFINITION]
+    digests, option = set(), ", clean_up_after_ms: 5"
+    for options in ("", ""), (option, ""), ("", option):
+        world = World(level=level)
+        world.do(row.decode(PutDefinitionRequest(definition=read_text(text % options).definition)))
+        digests.add(world.machine.digest())
+    assert len(digests) == (3 if level == 13 else 1)
+
+
 def test_a_task_cannot_add_a_finishing_map_at_level_7() -> None:
     world = World(level=7)
     world.do(put("w", "a"))

@@ -39,12 +39,12 @@ from coord.core.workflows.state.tables import FlowTables, find_definition, store
 @dataclass(slots=True)
 class PutDefinition:
     """`source`: the canonical bytes of the definition, of which `digest` is the SHA-256.
-    `at_level_7` returns both as a build computes them that does not know the fields of level 8."""
+    `before_level` returns both as computed by a build that predates the given feature level."""
 
     definition: Definition = field(hash=False)  # `digest` stands for it
     source: bytes = field(hash=False)
     digest: str
-    at_level_7: Callable[[], tuple[bytes, str]] | None = field(
+    before_level: Callable[[int], tuple[bytes, str]] | None = field(
         default=None, compare=False, repr=False, hash=False
     )
 

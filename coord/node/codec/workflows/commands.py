@@ -37,7 +37,7 @@ from coord.node.codec.tasks.specs import parent_in, receipt_in
 from coord.node.codec.tasks.traces import trace_in
 from coord.node.codec.workflows.definitions import (
     canonical,
-    canonical_at_level_7,
+    canonical_before_level,
     definition_in,
     facts_in,
     items_in,
@@ -64,7 +64,7 @@ class WorkflowKind(Kind):
 
 
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
-    earlier = partial(canonical_at_level_7, m.definition)
+    earlier = partial(canonical_before_level, m.definition)
     return PutDefinition(definition_in(m.definition), *canonical(m.definition), earlier)
 
 

@@ -38,7 +38,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.digest import canonical_bytes, digest_of_bytes
 
 _MAX_DEPTH: Final = 50  # of messages in messages; more are refused before they are looked at
-_FIRST_LEVEL_8_FIELD: Final = 100  # in every message of a definition
+_FIRST_FIELD_OF_LEVEL: Final = {8: 100, 13: 300}  # in every message of a definition
 _ARGUMENTS: Final = {
     "node": ArgumentKind.NODE,
     "input": ArgumentKind.INPUT,
@@ -62,21 +62,21 @@ def canonical(definition: pb.WorkflowDefinition) -> tuple[bytes, str]:
     return source, digest_of_bytes(source)
 
 
-def canonical_at_level_7(definition: pb.WorkflowDefinition) -> tuple[bytes, str]:
-    """Do the same as `canonical` without the fields that came with feature level 8."""
+def canonical_before_level(definition: pb.WorkflowDefinition, level: int) -> tuple[bytes, str]:
+    """Do the same as `canonical` without the fields of this feature level and later ones."""
     known = pb.WorkflowDefinition()
     known.CopyFrom(definition)
-    _clear_level_8_fields(known)
+    _clear_fields_from(_FIRST_FIELD_OF_LEVEL[level], known)
     return canonical(known)
 
 
-def _clear_level_8_fields(message: Message) -> None:
+def _clear_fields_from(first: int, message: Message) -> None:
     for field, value in message.ListFields():
-        if field.number >= _FIRST_LEVEL_8_FIELD:
+        if field.number >= first:
             message.ClearField(field.name)
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
             for inner in [value] if isinstance(value, Message) else value:
-                _clear_level_8_fields(inner)
+                _clear_fields_from(first, inner)
 
 
 def definition_in(m: pb.WorkflowDefinition) -> Definition:
