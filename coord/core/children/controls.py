@@ -89,10 +89,11 @@ PAUSE_TASK: Final = CommandSpec(
 
 
 def review(ctx: Context, tables: ChildTables, serial: int) -> None:
-    """Do one step for a task or workflow that is due. It stays due if there may be more."""
+    """Do one step for a task or workflow that is due. It stays due if there may be more.
+    A negated serial stands for the tasks that wait for that run's turns: see `Controls.held`."""
     tasks, controls = tables.tasks, tables.family.controls
     review_waits(ctx, tables, serial)
-    if tables.family.jobs.size:  # it has been given up, and is due again after these
+    if tables.family.jobs.size:  # a dead run has exited, and must cancel its children first
         return
     is_gone = serial not in tasks.tasks and serial not in tables.family.children
     if is_gone:

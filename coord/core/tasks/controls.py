@@ -120,6 +120,10 @@ class Controls:
         """Yield the runs that keep a turn."""
         return (run for _, run in self.keepers.between((turn, 0), (turn, 1 << 64)))
 
+    def awaits_turn(self, serial: int) -> bool:
+        """Return whether a task is held for the cleanups of an earlier run."""
+        return (self.held.rows.get(serial) or 0) < 0
+
     def relations(self) -> tuple[Relation, ...]:
         return self.held, self.pending, self.active
 

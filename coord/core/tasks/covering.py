@@ -157,7 +157,8 @@ def keep_turns(ctx: Context, tables: TaskTables, serial: int, turns: list[Turn])
 
 
 def index_turns(ctx: Context, tables: TaskTables, serial: int, kept: KeptTurns) -> None:
-    """Enter a row into the derived data. A key counts it as running, but only in claims."""
+    """Arm the timer of kept turns, and index them. A kept key counts against its concurrency
+    limit when workers claim tasks, but not when a submit applies `cancel_newest`."""
     ctx.timers.arm(TURN_TIMER, serial, kept.until_ms)
     for turn in kept.turns:
         tables.family.controls.keepers.add((turn, serial))

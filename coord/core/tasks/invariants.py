@@ -119,7 +119,9 @@ def _check_suspended(state: State, task: Task) -> None:
     wait, where = task.wait, task.task_id
     if task.parked:
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)
-        invariant(armed == (task.dies_at_ms or None), "timer of a parked task", (where, armed))
+        awaits_turn = state.task_tables.family.controls.awaits_turn(task.serial)
+        ends = [at for at in (task.ready_at_ms if awaits_turn else 0, task.dies_at_ms) if at]
+        invariant(armed == min(ends, default=None), "timer of a parked task", (where, armed))
         return
     invariant(wait is not None and task.last_attempt is not None, "a suspended task waits", where)
     if wait is not None:

@@ -196,7 +196,8 @@ def spec_of(task: Task) -> TaskSpec:
 
 def _ready_in_ms(state: State, task: Task, now_ms: int) -> int:
     if task.state is TaskState.SUSPENDED:
-        return max(0, task.ready_at_ms - now_ms)
+        awaits_turn = state.task_tables.family.controls.awaits_turn(task.serial)
+        return 0 if awaits_turn else max(0, task.ready_at_ms - now_ms)
     if task.state is not TaskState.SCHEDULED:
         return 0
     calendar_ms = task.options.not_before_unix_ms - state.wall_ms - (now_ms - state.now_ms)

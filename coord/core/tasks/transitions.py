@@ -108,7 +108,9 @@ def wait_or_ready(
 
 
 def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bool) -> None:
-    controls = tables.family.controls
+    """Suspend a task that is a pending cleanup, is paused, or waits for the cleanups of an earlier
+    run. In the last case, `ready_at_ms` is the deadline of its schedule-to-start timeout."""
+    controls, starts_by_ms = tables.family.controls, 0
     controls.held.discard(task.serial)
     mark_active(tables, task.serial)
     if controls.kept.size:
@@ -120,9 +122,12 @@ def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bo
     ):
         controls.held.add(task.serial, run)
         task.holds_key = had_key and not takes_turns(task)
+        timeout_ms = task.options.schedule_to_start_timeout_ms
+        if timeout_ms and controls.awaits_turn(task.serial) and not is_kept_from_workers(task):
+            starts_by_ms = ctx.now_ms + timeout_ms
     else:
         return
-    task.state, task.parked, task.ready_at_ms = SUSPENDED, True, 0
+    task.state, task.parked, task.ready_at_ms = SUSPENDED, True, starts_by_ms
 
 
 def announce_ready(ctx: Context, queue: Queue) -> None:

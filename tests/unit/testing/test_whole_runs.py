@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agentnode import Agent, Context, PermanentError, TaskContext, TaskFailedError
-from coord.client import CoordError
+from coord.client import Client, CoordError, NotFoundError
 from coord.core.invariants import check_state
 from coord.testing import LocalCluster
 from tests.support.doctor import findings_of, has
@@ -120,6 +120,11 @@ async def needs_own_key(ctx: Context) -> None:
 @agent.workflow(concurrency=1)
 def study(name: str) -> None:
     rent.options(clean_up_after_ms=0).node(name, "dies")
+
+
+@agent.workflow(concurrency=1)
+def impatient(name: str) -> None:
+    rent.options(schedule_to_start_timeout_ms=20_000).node(name)
 
 
 def keyed(task, strategy="queue", **options):
@@ -338,3 +343,77 @@ async def test_doctor_reports_cleanups_that_wait_for_an_operator():
         assert found.startswith(f"warning cleanups : the cleanups of dead task {run.task_id}")
         await shell.run(f"coord task cancel {run.task_id}")
         assert "a cleaned" in await after(cluster, 70)
+
+
+@pytest.mark.parametrize("paused", ["", "task", "workflow"])
+async def test_the_start_timeout_counts_behind_the_key_of_a_workflow(paused):
+    async with running() as cluster:
+        tasks = cluster.client.tasks
+        await impatient.start("a")
+        await after(cluster, 5)
+        run = await impatient.start("b")
+        await after(cluster, 15)
+        (held,) = [t for t in await tasks.list() if t.workflow_id and not t.finished]
+        assert (held.state.name, held.ready_in_ms) == ("SUSPENDED", 0)
+        if paused:
+            await (tasks.pause(held.task_id) if paused == "task" else run.pause())
+        await after(cluster, 10)
+        assert (await tasks.get(held.task_id)).state.name == ("SUSPENDED" if paused else "DEAD")
+        assert await after(cluster, 60) == ["a", "a cleaned"]
+
+
+@pytest.mark.parametrize("is_agent", [False, True])
+async def test_resuming_a_purged_run_needs_the_right_to_submit(is_agent):
+    other = Agent(queue="other", strict=True)
+
+    @other.task(retention_ms=1_000)
+    async def starter(ctx: Context) -> None:
+        await ctx.start(work.options(queue="other", delay_ms=900_000), "child", 1)
+        await asyncio.sleep(5)
+
+    @other.mailbox("desk", retention_ms=1_000)
+    async def desk(ctx: Context) -> None:
+        await ctx.receive()
+        await asyncio.sleep(5)
+
+    async with LocalCluster(roles=["worker", "submitter"]) as cluster:
+        admin = cluster.client
+        cluster.work(other)
+        await cluster.advance(1)
+        await (admin.mailboxes.send("desk/ann", 1) if is_agent else starter.submit())
+        await cluster.advance(1)
+        await admin.tasks.pause(run := (await admin.tasks.list("other"))[0].task_id)
+        await after(cluster, 120)
+        assert run not in [one.task_id for one in await admin.tasks.list("other")]
+
+        async def resume_with_right_to(queue: str) -> None:
+            await admin.auth.put_role(queue, [f"submit queue:{queue}"])
+            await admin.auth.put_user(queue, [queue])
+            async with Client(token=(await admin.auth.create_token(queue)).text) as user:
+                await user.tasks.resume(run)
+
+        with pytest.raises(NotFoundError):
+            await resume_with_right_to("unrelated")
+        await resume_with_right_to("other")
+        with pytest.raises(NotFoundError):  # no pause is left
+            await admin.tasks.resume(run)
+
+
+@pytest.mark.parametrize("queue", ["default", "other"])
+async def test_a_queue_can_be_deleted_before_a_dead_run_cleans_up(queue):
+    other = Agent(queue="other", strict=True)
+
+    @other.task(clean_up_after_ms=60_000, concurrency_key="k")
+    async def doomed(ctx: Context) -> None:
+        await ctx.on_exit(work, "cleaned", 1)
+        async with ctx.lock("a"):
+            await asyncio.gather(ctx.call(work, "child", 30), ctx.call(fail))
+
+    async with running(other) as cluster:
+        await doomed.submit()
+        await after(cluster, 5)
+        await cluster.client.queues.delete(queue, force=True)
+        await after(cluster, 1)
+        assert ("cleaned" in await after(cluster, 90)) == (queue == "other")
+        assert not cluster._server.state_machine.state.task_tables.family.controls.kept.size
+        assert not await cluster.client.locks.list()

@@ -26,6 +26,8 @@ from coord.core.tasks.attempts.retrying import (
 )
 from coord.core.tasks.causes import Cause, cause_of, note_cause
 from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
+from coord.core.tasks.flows import Halt
+from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import end, forget
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.queues.ranks import change_needs
@@ -150,6 +152,8 @@ def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
             time_out_waiting(ctx, tables, task)
         elif task.needs is not None:
             _open_to_all(ctx, tables, task, task.needs)
+    elif tables.family.controls.awaits_turn(serial):
+        _time_out_held(ctx, tables, task)
     elif task.state is SUSPENDED:
         wake(ctx, tables, tables.tasks.edit(serial), Wakeup.TIMER)
     elif lease is None:
@@ -160,6 +164,17 @@ def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
         _time_out_attempt(ctx, tables, serial, Cause.NO_PROGRESS, options.progress_timeout_ms)
     else:
         _lose_lease(ctx, tables, serial, Cause.NO_HEARTBEAT, lease.ttl_ms)
+
+
+def _time_out_held(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """End a task that has waited too long for its turn, unless a pause has stopped its timeout."""
+    is_halted = task.flow is not None and tables.flows.halt_of(task) != Halt.NONE
+    if is_halted or holding_pause(tables, task):
+        task = tables.tasks.edit(task.serial)
+        task.ready_at_ms = 0
+        arm(ctx, task)
+    else:
+        time_out_waiting(ctx, tables, task)
 
 
 def _open_to_all(ctx: Context, tables: TaskTables, task: Task, needs: Needs) -> None:

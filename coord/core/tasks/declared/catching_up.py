@@ -214,6 +214,8 @@ def _enter_again(ctx: Context, tables: TaskTables, task: Task, spec: TaskSpec) -
         task.dies_at_ms = since_ms + options.total_timeout_ms
     is_new_burst = options.debounce_ms and not before.debounce_ms
     older = join_burst(ctx, tables, queue, task, 1) if is_new_burst else None
+    if tables.family.controls.awaits_turn(task.serial):
+        task.ready_at_ms = 0  # it was the deadline of a timeout, not the end of a delay
     ready_at_ms = task.ready_at_ms if before.delay_ms else since_ms + task.options.delay_ms
     enter_queue(ctx, tables, queue, task, ready_at_ms, older, 1, None)
     waited_ms = ctx.now_ms - max(since_ms, ready_at_ms)
