@@ -41,7 +41,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "one-answer-serves-two-interrupts",
         "coord/integrations/langgraph/run.py",
-        "if self.ctx.attempt > 1 or any(task.error for task in state.tasks):",
+        "if self.ctx.attempt > 1 or self.was_paused or any(task.error for task in state.tasks):",
         "if False:",
         _RUN,
     ),
