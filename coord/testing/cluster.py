@@ -286,7 +286,8 @@ class LocalCluster:
         self._server.check_idle_streams_every(_IDLE_CHECK_S)
         replicator = self._server.replicator
         assert isinstance(replicator, LocalReplicator)
-        replicator.on_fatal(self._time.fail)
+        # A node hides the original exception from its log, but a test should show it.
+        replicator.on_fatal(lambda error: self._time.fail(error.__cause__ or error))
         self._replicator = replicator
         self._stack.push_async_callback(self._stop)
         await replicator.start()

@@ -68,7 +68,9 @@ async def test_an_entry_that_fails_only_at_replay(
     assert (facts["dropped_entries"], facts["may_lose_writes"]) == (cut.dropped_entries, True)
 
 
-async def test_a_fixed_build_needs_no_recovery(tmp_path: Path) -> None:
+async def test_a_fixed_build_needs_no_recovery(tmp_path: Path, monkeypatch) -> None:
+    # Otherwise loggers are cached, and later tests cannot capture their events.
+    monkeypatch.setattr("coord.node.node.set_up_logs", lambda *_, **__: None)
     async with DiskNodes(tmp_path) as nodes, nodes.client(use_session=False) as client:
         await nodes.serving()
         await client.kv.put(TRIGGER_KEY, SECRET)
