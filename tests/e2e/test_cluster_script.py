@@ -133,7 +133,10 @@ def test_keys_and_values(shell: Shell) -> None:
     kvs = shell.json("kv", "get", "dir/", "--prefix")["kvs"]
     assert [(kv["key"], kv["value"]) for kv in kvs] == [("dir/a", "1"), ("dir/b", "2")]
     assert shell.coord("kv", "get", "dir/a", "--value-only").stdout == "1"
-    assert shell.json("kv", "del", "dir/", "--prefix") == {"deleted": 2}
+    deletion = shell.json("kv", "del", "dir/", "--prefix")
+    before = str(deletion.pop("revision") - 1)
+    assert deletion == {"deleted": 2}
+    assert shell.json("kv", "get", "dir/", "--prefix", "--revision", before)["kvs"] == kvs
     assert shell.coord("kv", "get", "dir/a", check=False).returncode == 1
 
 

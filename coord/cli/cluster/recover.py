@@ -15,6 +15,7 @@ from coord.cli.output import Output, note, utc_time
 from coord.cli.remote import OutputOption, output_of
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.interrupts import take_interrupts
+from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.common.textfiles import read_lines, standard_input
 
@@ -42,9 +43,11 @@ def recover(
     ] = False,
     before_index: Annotated[
         int | None,
-        typer.Option(
-            metavar="N",
-            min=1,
+        whole(
+            "--before-index",
+            low=1,
+            high=(1 << 64) - 1,
+            show_default=False,
             help="Drop log entry N and all later ones. Use it if every node stops at that entry.",
         ),
     ] = None,
