@@ -258,8 +258,9 @@ def test_resources_of_several_processes_get_a_warning_with_the_total(
     monkeypatch.setattr(cli.Supervisor, "run", AsyncMock(return_value=0))
 
     def output(options: str, exit_code: int = 0) -> str:
-        with patch.dict(os.environ):
-            result = invoke(*f"{line} --queues a {options}".split())
+        arguments = f"{line} --queues a {options}".split()
+        with patch.dict(os.environ), patch("sys.argv", ["agentnode", *arguments]):
+            result = invoke(*arguments)
         assert result.exit_code == exit_code, result.output
         return result.output
 
