@@ -11,7 +11,16 @@ from typing import TypedDict
 
 from langgraph.graph import START, StateGraph
 
-from agentnode import Agent, Concurrency, Context, PermanentError, current_context, key, minutes
+from agentnode import (
+    Agent,
+    Concurrency,
+    Context,
+    PermanentError,
+    Retry,
+    current_context,
+    key,
+    minutes,
+)
 from coord.client import Client
 from coord.integrations.langgraph import CoordSaver, run_graph
 from tests.compat.in_flight import pay, until, working
@@ -36,15 +45,15 @@ async def reject() -> None:
     raise PermanentError("the schema is invalid")
 
 
-@agent.task()
+@agent.task(retry=Retry(1))  # otherwise the recording could catch it between attempts
 async def migrate(ctx: Context) -> None:
-    async with ctx.lock("schema"):
+    async with ctx.lock("migration"):
         await asyncio.gather(ctx.call(when_allowed, "alter"), ctx.call(reject))
 
 
 @agent.task()
 async def vacuum(ctx: Context) -> None:
-    async with ctx.lock("schema"):
+    async with ctx.lock("migration"):
         await ctx.step(pay, "vacuum")
 
 
