@@ -81,7 +81,12 @@ def test_the_generated_tests_notice_a_child_that_nothing_awaits(project, load, b
 
 @pytest.mark.slow
 @pytest.mark.integration
-def test_an_interrupted_run_finishes_on_its_own_code(project):
+@pytest.mark.parametrize(
+    ("stop", "last_words"),
+    [(signal.SIGKILL, ""), (signal.SIGINT, "Interrupted. Repeat the command to continue.\n")],
+    ids=["killed", "Ctrl-C"],
+)
+def test_an_interrupted_run_finishes_on_its_own_code(project, stop, last_words):
     script = project / "agent.py"
     hang = "sleep(600 if 'causes' in prompt and 'HANG' in os.environ else 0)"
     script.write_text(script.read_text().replace("sleep(1)", hang))
@@ -89,12 +94,13 @@ def test_an_interrupted_run_finishes_on_its_own_code(project):
     env["COORD_RELEASE_KEY"] = os.urandom(32).hex()
     command, options = [sys.executable, "agent.py"], {"cwd": project, "text": True}
     with subprocess.Popen(
-        command, env=env | {"HANG": ""}, stdout=subprocess.PIPE, **options
+        command, env=env | {"HANG": ""}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options
     ) as run:
         try:
             assert any("causes" in line for line in run.stdout)
         finally:
-            run.send_signal(signal.SIGKILL)
+            run.send_signal(stop)
+        assert run.communicate()[1] == last_words
     script.write_text(script.read_text().replace("the {aspect}", "edited {aspect}"))
     done = subprocess.run(command, env=env, capture_output=True, check=False, **options)
     assert done.stdout.startswith("asking: the causes"), done.stderr
