@@ -100,6 +100,7 @@ async def test_failures_stay_with_their_runs(address, client, workers):
             await result(client, await submit(client, workers, "careless", how))
     for how in "afterwards", "handled later":
         assert await result(client, await submit(client, workers, "careless", how)) == "done"
+    workers.open("afterwards")
     await eventually(lambda: "rejected" in workers.ledger())
 
     parent = await submit(client, workers, "parent")

@@ -117,7 +117,7 @@ const handlers = {
     if (how === "floating") failure();
     if (how === "effect") ctx.once("unawaited", failure);
     if (how === "afterwards")
-      sleep(50)
+      opened("afterwards")
         .then(failure)
         .finally(() => note("rejected"));
     const pending = how === "handled later" ? ctx.step("early", failure) : Promise.resolve();
