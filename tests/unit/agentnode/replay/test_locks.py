@@ -224,7 +224,8 @@ async def test_the_threads_of_one_run_exclude_each_other(fleet):
         with ThreadPoolExecutor(2) as pool:
             list(pool.map(lambda number: job(ctx, number), range(2)))
 
-    assert await fleet.states(await fleet.start(fleet.task(body))) == "COMPLETED"
+    # While one thread waits for the lock, virtual time does not wait for the other.
+    await (await fleet.start(fleet.task(body))).result()
     assert world.value == 2
 
 
@@ -243,10 +244,8 @@ async def test_threads_keep_their_blocks_if_a_replay_starts_them_in_another_orde
     world.__init__()
     world.outages["write"] = 1
     fleet = Fleet(cluster, strict=False)
-    assert (await fleet.states(await fleet.start(fleet.task(body))), world.value) == (
-        "COMPLETED",
-        2,
-    )
+    await (await fleet.start(fleet.task(body))).result()
+    assert world.value == 2
 
 
 async def test_a_key_does_the_same_for_branches(fleet):
