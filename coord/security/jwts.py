@@ -124,11 +124,12 @@ class JwtChecker:
             waited_s = _PAUSE_S if self._tried_at is None else self._clock() - self._tried_at
             raise KeysPendingError(max(0.0, _PAUSE_S - waited_s))
         refused: Exception = jwt.InvalidSignatureError("it is not signed by a known key")
+        algorithm = jwt.get_unverified_header(text)["alg"]
         for one in candidates:
             try:
                 claims = jwt.decode(
                     text,
-                    one.key,
+                    _bind_key(one.key, algorithm),
                     algorithms=list(rules.algorithms),
                     audience=rules.audience,
                     issuer=rules.issuer,
@@ -166,6 +167,13 @@ class JwtChecker:
             allowed = ", ".join(self._rules.algorithms)
             raise JwtError(f"the JWT is signed with an unsupported algorithm; allowed: {allowed}")
         return str(header.get("kid") or "")
+
+
+def _bind_key(key: Any, algorithm: str) -> jwt.PyJWK:
+    """Bind a key to one algorithm, because PyJWT deprecates raw keys. Raises InvalidKeyError or
+    TypeError if the key is of another type."""
+    scheme = jwt.get_algorithm_by_name(algorithm)
+    return jwt.PyJWK(scheme.to_jwk(scheme.prepare_key(key), as_dict=True), algorithm)
 
 
 def _ask_issuer(issuer: str) -> bytes:

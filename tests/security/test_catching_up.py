@@ -21,6 +21,7 @@ from coord.replication.host.local import LocalReplicator
 from coord.security import jwts
 from coord.security.tokens import TokenKind, new_token
 from tests.support.intruders import ask, attempt
+from tests.support.jwts import sign
 from tests.support.rpc import local_node
 from tests.support.secured import ADMIN, Person, secured_node
 from tests.support.virtual_time import now_s, on_virtual_time
@@ -88,7 +89,7 @@ def write_keys(file: Path, *key_ids: str) -> None:
 
 def signed(key_id: str) -> str:
     claims = {"iss": ISSUER, "aud": "test", "sub": "admin", "exp": int(time.time()) + 600}
-    return jwt.encode(claims, KEY, "ES256", headers={"kid": key_id})
+    return sign(claims, KEY, key_id=key_id)
 
 
 async def test_jwts_wait_for_one_load_of_the_keys(

@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-import jwt
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -20,6 +19,7 @@ from coord.pb import etcd_rpc_pb2 as etcd
 from coord.security.jwts import JwtRules
 from coord.security.passwords import hash_password
 from coord.security.tokens import Token, TokenKind, new_token
+from tests.support.jwts import sign
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, secured_node
 from tests.support.waiting import eventually
@@ -181,7 +181,7 @@ async def test_wrong_passwords_are_slowed_down(node: Secured) -> None:
 
 def signed(**changes: Any) -> str:
     claims = {"iss": ISSUER, "aud": "test", "sub": "ann", "exp": int(time.time()) + 60}
-    return jwt.encode(claims | changes, KEY, "ES256")
+    return sign(claims | changes, KEY)
 
 
 async def test_a_jwt_names_a_user_of_the_cluster(node: Secured) -> None:

@@ -8,20 +8,25 @@ import time
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import jwt
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from coord.node.config import JwtAlgorithm
 from coord.security.jwts import JwtChecker, JwtError, JwtRules
+from tests.support.jwts import sign
 
 ISSUER = "https://id.example"
 KEY, OTHER = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
-PEM = KEY.public_key().public_bytes(
-    serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
-)
+
+
+def public_pem(key: Any) -> bytes:
+    return key.public_key().public_bytes(
+        serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
+    )
 
 
 class Clock:
@@ -34,13 +39,13 @@ class Clock:
 def signed(key: Any = KEY, algorithm: str = "ES256", kid: str = "", **changes: Any) -> str:
     claims = {"iss": ISSUER, "aud": "coord", "sub": "ann", "exp": int(time.time()) + 300}
     claims = {name: value for name, value in (claims | changes).items() if value is not None}
-    return jwt.encode(claims, key, algorithm, headers={"kid": kid} if kid else None)
+    return sign(claims, key, algorithm, kid)
 
 
 @pytest.fixture
 def checker(tmp_path: Path) -> JwtChecker:
     file = tmp_path / "keys.pem"
-    file.write_bytes(PEM)
+    file.write_bytes(public_pem(KEY))
     found = JwtChecker(JwtRules(ISSUER, "coord", keys=file), Clock())
     assert found.is_due(signed())
     found.load()
@@ -51,6 +56,24 @@ def test_a_token_names_its_user(checker: JwtChecker) -> None:
     user = checker.check(signed())
     assert user.name == "ann"
     assert 300 <= user.expires_unix_s - time.time() <= 361
+
+
+def test_every_algorithm_finds_its_key_among_keys_of_other_types(tmp_path: Path) -> None:
+    rsa_key, algorithms = rsa.generate_private_key(65537, 2048), get_args(JwtAlgorithm)
+    others = {
+        "ES256": KEY,
+        "ES384": ec.generate_private_key(ec.SECP384R1()),
+        "ES512": ec.generate_private_key(ec.SECP521R1()),
+        "EdDSA": ed25519.Ed25519PrivateKey.generate(),
+    }
+    file = tmp_path / "keys.pem"
+    file.write_bytes(b"".join(map(public_pem, [*others.values(), rsa_key])))
+    checker = JwtChecker(JwtRules(ISSUER, "coord", algorithms, keys=file), Clock())
+    checker.load()
+    for algorithm in algorithms:
+        assert checker.check(signed(others.get(algorithm, rsa_key), algorithm)).name == "ann"
+    with pytest.raises(JwtError, match="not signed by a known key"):
+        checker.check(signed(OTHER))
 
 
 @pytest.mark.parametrize(
