@@ -468,7 +468,7 @@ class LocalCluster:
         return spawn_detached(
             (self._node_command or launch.node_command)(config),
             folder / "node.log",
-            launch.node_environment(os.environ),
+            launch.node_environment(os.environ) | launch.NO_BOOTSTRAP_WAIT,
         )
 
     def _wait_ready(self, cluster: state.ClusterState, deadline: float) -> None:

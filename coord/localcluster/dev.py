@@ -30,6 +30,7 @@ import grpc.aio
 
 from coord.localcluster import web
 from coord.localcluster.errors import LocalClusterError
+from coord.localcluster.launch import NO_BOOTSTRAP_WAIT
 from coord.localcluster.leash import Leash
 from coord.localcluster.ports import require_free
 from coord.localcluster.processes import record_of
@@ -319,6 +320,7 @@ class _DevCluster:
             "COORD_HTTP_LISTEN": self._http_address(node_id),
             "COORD_LOG_LEVEL": self._log_level,
             "PYTHONUNBUFFERED": "1",
+            **NO_BOOTSTRAP_WAIT,
         }
         if self._secured is not None:
             settings = self._secured.settings_of(node_id)

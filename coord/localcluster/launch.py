@@ -6,10 +6,13 @@ import json
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from coord.localcluster.state import ClusterState, NodeLayout
 
 Setting = str | int | bool
+# The `members` of a local node are always current, so no cluster that it does not know can call it.
+NO_BOOTSTRAP_WAIT: Final = {"COORD_BOOTSTRAP_WAIT_MS": "0"}
 
 
 def write_config(

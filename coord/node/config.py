@@ -295,6 +295,13 @@ class ServerConfig(BaseSettings):
     transfer_timeout_ms: int = _milliseconds(
         3_000, 1, 60_000, "The timeout for a leadership transfer."
     )
+    bootstrap_wait_ms: int = _milliseconds(
+        1_000,
+        0,
+        600_000,
+        "How long a node with an empty data directory waits to be called by an existing cluster "
+        "before it starts a new one.",
+    )
     state_check_interval_ms: int = _milliseconds(
         10_000, 0, 86_400_000, "How often nodes compare their state digests. 0 disables the check."
     )

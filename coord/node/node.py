@@ -454,6 +454,7 @@ def _replication_config(config: ServerConfig) -> ReplicationConfig:
                 promise_s=config.leader_lease_ms / 1000,
             ),
             max_entry_bytes=max(config.max_entry_bytes, config.max_message_bytes) + _ENTRY_SLACK,
+            bootstrap_wait_s=config.bootstrap_wait_ms / 1000,
             transfer_s=config.transfer_timeout_ms / 1000,
             snapshot_entries=config.snapshot_entries,
             snapshot_bytes=config.snapshot_bytes,

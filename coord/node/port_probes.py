@@ -9,8 +9,8 @@ import asyncio
 import socket
 from contextlib import suppress
 
+from coord.replication.peers.handshake import split_address
 from coord.replication.peers.lookup import ip_addresses
-from coord.replication.peers.transport import split_address
 from coord.replication.port import Member, Replicator
 from coord.replication.raft.vitals.exchange import INTERVAL_S, Vitals
 

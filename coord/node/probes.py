@@ -15,7 +15,8 @@ from typing import Final
 import structlog
 
 from coord.common.ratelimit import LogLimiter
-from coord.replication.peers.transport import split_address, stop_listening
+from coord.replication.peers.handshake import split_address
+from coord.replication.peers.transport import stop_listening
 from coord.replication.port import PORT_ALARM, DiskFault, ReplicaStatus, Role
 
 MAX_CONNECTIONS: Final = 64

@@ -187,6 +187,12 @@ class MembershipHistory:
         while len(self._list) > 1 and self._list[1].index <= index:
             del self._list[0]
 
+    def replace_first(self, first: Membership) -> None:
+        """Correct the membership that precedes all changes, unless it is already forgotten."""
+        if self._list[0].index == 0 and self._list[0] != first:
+            self._list[0] = first
+            self.latest = self._list[-1]
+
     def reset(self, first: Membership) -> None:
         """Start over with this membership: the log was replaced."""
         self._list = [first]

@@ -27,7 +27,8 @@ members         the sender's membership, as of log entry index: members, committ
 behind          the last known run (known), for a node without data that counts its runs from too
                 low a number
 introduce       the question who the receiver is and what it knows: nonce
-introduction    nonce, incarnation, virgin, votes, founders, members_index, members
+introduction    nonce, incarnation, virgin, votes, founders, members_index, members, admits (the
+                receiver may follow; omitted by releases up to 0.8.0)
 snapshot_ack    index, snapshot_term, offset (how much the receiver has), done
 values_wanted   the request for the values of some keys: request (its number), keys
 values          the sender's copies of the first of them: request, keys, values (nil: no copy)
@@ -239,6 +240,7 @@ _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
     "ack": _OF_REPLIES,
     "seen": {**_OF_REPLIES, "full": _is_flag},
     "pre_vote": {"condition": _is_condition},
+    "introduction": {"admits": _is_flag},
 }
 
 

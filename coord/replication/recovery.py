@@ -59,16 +59,16 @@ def recover_log(
     return RecoveredLog(list(entries), False, index)
 
 
-def first_membership(seeds: Membership, founders: Founders) -> Membership:
+def first_membership(seeds: Sequence[Member], founders: Founders) -> Membership:
     """Return the members before the first membership change.
 
     Once a cluster is founded, a configuration only provides addresses: nodes with different lists
-    would otherwise count different majorities. `seeds` is the membership in the configuration.
-    `founders` is () if this node was not among them, or if they are not chosen yet."""
+    would otherwise count different majorities. `seeds` are the members in the configuration; of two
+    with the same id, the later one counts. `founders` is () until this node knows them."""
     if not founders:
-        return seeds
+        return membership(0, seeds)
     nowhere = Member("", "", "")
-    known = {member.node_id: member for member in seeds.members}
+    known = {member.node_id: member for member in seeds}
     found = [replace(known.get(i, nowhere), node_id=i, learner=False) for i, _ in founders]
     return membership(0, found)
 

@@ -30,6 +30,7 @@ class ReplicaSettings:
     max_pending_bytes: int = 64 * MEBIBYTE
     busy_retry_after_ms: int = 50
     transfer_s: float = 3.0
+    bootstrap_wait_s: float = 0.0  # for a call from an existing cluster, before founding a new one
     replay_entries: int = 1_000  # with more to apply, a node leaves leadership to others
     snapshot_entries: int = 100_000
     cheap_snapshot_entries: int = 0  # the same while the state is small; 0: derived

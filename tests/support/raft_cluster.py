@@ -72,6 +72,8 @@ class RaftCluster:
     def connect(self) -> None:
         """Open and close connections as the nodes want them."""
         for a, b in self._pairs():
+            self._call(a, b)
+        for a, b in self._pairs():
             wanted = (a, b) not in self.cut and self._talk(a, b)
             if wanted and (a, b) not in self.in_flight:
                 self._open(a, b)
@@ -87,6 +89,14 @@ class RaftCluster:
         one, other = self.nodes[a], self.nodes[b]
         both_up = one.replica is not None and other.replica is not None
         return both_up and b in one.peers and a in other.peers
+
+    def _call(self, a: str, b: str) -> None:
+        """A node that does not know its caller may take it as a guest."""
+        one, other = self.nodes[a], self.nodes[b]
+        if one.replica is None or other.replica is None or (a, b) in self.cut | self.blocked:
+            return
+        if b in one.peers and a not in other.peers and not (run := one.replica.own_run).is_new:
+            other.do(other.replica.called, a, run.address)
 
     def _open(self, a: str, b: str) -> None:
         self.in_flight[a, b] = deque()

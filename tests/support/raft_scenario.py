@@ -3,7 +3,10 @@
     cluster nodes=3             founded nodes, of which nobody leads. Options: `leader=n1` leads in
                                 term 1; `fresh`: not founded yet; thrifty=20ms; chunk=40 and
                                 batch=1, bytes of a snapshot's pieces and of an append
-    add-node n4                 a process that is configured with the members of `cluster`
+    add-node n4                 a process that is configured with the members of `cluster`, or with
+                                those of `members=n1,n4`
+    configure n1 n1 n2          edits the `members` of n1, which it reads at its next start
+    run 2000ms [n1 ...]         these nodes tick every 50 ms, and stabilize each time
     wait [n1 ...] 500ms         time passes (for all, if no node is named) and nobody looks
     tick [n1 ...] 500ms         the same, then the nodes look what is due
     campaign n1                 tick n1 when its election timer has run out
@@ -45,6 +48,7 @@ SETTINGS = ReplicaSettings(
     thrifty_delay_s=0.0, state_check_s=0.0, keep_entries=0, snapshot_bytes_per_s=1 << 62
 )
 CAMPAIGN_STEP_MS = 10
+TICK_MS = 50
 
 
 class RaftScenario:
@@ -96,8 +100,13 @@ class RaftScenario:
             self._cluster.take()
 
     def add_node(self, arguments: list[str]) -> None:
-        for node_id in arguments:
-            self.cluster.add(node_id, self.cluster.founders).start()
+        listed = arguments[-1].partition("members=")[2]
+        members = members_of(*listed.split(",")) if listed else self.cluster.founders
+        for node_id in arguments[:-1] if listed else arguments:
+            self.cluster.add(node_id, members).start()
+
+    def configure(self, arguments: list[str]) -> None:
+        self._node(arguments[0]).members = members_of(*arguments[1:])
 
     def stop(self, arguments: list[str]) -> None:
         for node in self._some(arguments):
@@ -139,6 +148,14 @@ class RaftScenario:
         for node in self._some(arguments[:-1]):
             if node.replica is not None:
                 node.do(node.replica.tick)
+
+    def run_for(self, arguments: list[str]) -> None:
+        ids = arguments[1:] or sorted(self.cluster.nodes)
+        for _ in range(_ms(arguments[0]) // TICK_MS):
+            for node_id in ids:
+                self.tick([node_id, f"{TICK_MS}ms"])
+                self.cluster.connect()
+                self.stabilize(ids)
 
     def campaign(self, arguments: list[str]) -> None:
         for node in self._some(arguments):
@@ -264,6 +281,8 @@ def _link(arguments: list[str]) -> tuple[str, str]:
 COMMANDS: dict[str, Callable[[RaftScenario, list[str]], None]] = {
     "cluster": RaftScenario.make_cluster,
     "add-node": RaftScenario.add_node,
+    "configure": RaftScenario.configure,
+    "run": RaftScenario.run_for,
     "stop": RaftScenario.stop,
     "start": RaftScenario.start,
     "restart": RaftScenario.restart,

@@ -94,6 +94,7 @@ def _last(m: Message) -> list[str]:
 
 def _introduction(m: Message) -> list[str]:
     words = ["votes" if m["votes"] else "does-not-vote", *(["virgin"] if m["virgin"] else [])]
+    words += ["admits"] if m.get("admits") else []
     return [*words, f"members({members_text(decode_members(m['members']))})"]
 
 

@@ -415,11 +415,6 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
             self._SyncObj__setState(0)
             self.leader = None
 
-    def vote_for_leader(self) -> None:
-        """Give this term's vote to the current leader, so that no other node gets it."""
-        self._enter()
-        self._SyncObj__setCurrentTerm(self.term, self.leader_id)
-
     def forget_leader(self) -> None:
         """Forget the known leader: it is gone."""
         if self.role is not Role.LEADER:

@@ -207,6 +207,11 @@ class ReplicaDriver:
         if (replica := self.active) is not None:
             self._call(replica.refused, peer_id, members)
 
+    def on_called(self, peer_id: str, address: str) -> None:
+        """Note that an unknown node of this cluster has dialled this one."""
+        if (replica := self.active) is not None:
+            self._call(replica.called, peer_id, address)
+
     def on_other_epoch(self, epoch: str) -> None:
         """Note that a peer with this epoch has refused this node."""
         if (replica := self.active) is not None:

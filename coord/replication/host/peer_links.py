@@ -66,6 +66,7 @@ class PeerLinks:
             on_disconnected=driver.on_disconnected,
             on_refused=driver.on_refused,
             on_other_epoch=self._other_epoch,
+            on_called=driver.on_called,
             members=self._members,
             on_copied=self._copied,
             runs=self._runs,

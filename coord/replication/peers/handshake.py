@@ -83,7 +83,8 @@ class Hello:
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
     TLS. `lineage`: see `coord.replication.epoch`. `recovered_index`: the last log index that this
-    run found on disk; None if the build does not report it."""
+    run found on disk; None if the build does not report it. `address`: where a node that does not
+    know this one can dial it, or ""."""
 
     cluster_id: str
     node_id: str
@@ -97,6 +98,7 @@ class Hello:
     forward_key: str = field(default="", repr=False)
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int | None = None
+    address: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +110,7 @@ class Welcome:
 
 
 def encode_hello(hello: Hello) -> bytes:
+    address = {"address": hello.address} if hello.address else {}
     secret = {"forward_key": hello.forward_key} if hello.forward_key else {}
     restored = {} if hello.lineage == NEVER_RESTORED else {"lineage": hello.lineage}
     return pack(
@@ -123,6 +126,7 @@ def encode_hello(hello: Hello) -> bytes:
             "new": hello.is_new,
             "runs": [list(run) for run in hello.runs],
             "recovered": hello.recovered_index,
+            **address,
             **secret,
             **restored,
         }
@@ -155,6 +159,9 @@ def decode_hello(payload: memoryview) -> Hello:
     recovered = values.get("recovered")
     if recovered is not None and (type(recovered) is not int or recovered < 0):
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the recovered log index is invalid")
+    address = values.get("address", "")
+    if type(address) is not str or (address and not _is_address(address)):
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the peer address is invalid")
     return Hello(
         cluster_id.removesuffix(_RESTORED),
         node_id,
@@ -167,7 +174,26 @@ def decode_hello(payload: memoryview) -> Hello:
         forward_key=forward_key,
         lineage=_lineage_of(values["lineage"]) if "lineage" in values else NEVER_RESTORED,
         recovered_index=recovered,
+        address=address,
     )
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """Split `host:port` or `[ipv6]:port`. Raises ValueError for anything else."""
+    host, separator, port = address.rpartition(":")
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1]
+    if not separator or not host or not port.isdecimal() or int(port) > 65535:
+        raise ValueError(f"{address!r} is not an address of the form host:port")
+    return host, int(port)
+
+
+def _is_address(text: str) -> bool:
+    try:
+        split_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _lineage_of(value: object) -> Lineage:

@@ -30,9 +30,17 @@ import structlog
 
 from coord.common.durations import backoff
 from coord.common.records import dataclass
+from coord.replication.epoch import mismatch
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
-from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello
+from coord.replication.peers.handshake import (
+    Hello,
+    Refusal,
+    RefusedError,
+    Welcome,
+    check_hello,
+    split_address,
+)
 from coord.replication.peers.log import PeerLog
 from coord.replication.peers.lookup import ip_addresses
 from coord.replication.peers.runs import PeerRuns
@@ -77,16 +85,6 @@ class _Peer:
     one_way_since: float | None = None  # when only one of the two directions began to work
 
 
-def split_address(address: str) -> tuple[str, int]:
-    """Split `host:port` or `[ipv6]:port`. Raises ValueError for anything else."""
-    host, separator, port = address.rpartition(":")
-    if host.startswith("[") and host.endswith("]"):
-        host = host[1:-1]
-    if not separator or not host or not port.isdecimal() or int(port) > 65535:
-        raise ValueError(f"{address!r} is not an address of the form host:port")
-    return host, int(port)
-
-
 class PeerTransport:
     """The node's end of all connections to its peers.
 
@@ -94,10 +92,11 @@ class PeerTransport:
     callbacks run on the event loop and must be set before `start`. `on_connected` and
     `on_disconnected` refer to the outgoing direction, which `send` uses.
 
-    An unknown node is refused, and gets the result of `members`, which may have about 3 KiB. On the
-    refused side, `on_refused` is called with it. `on_copied` is called with a description if a peer
-    has seen another run of this node that cannot exist, and `on_other_epoch` with the epoch of a
-    peer whose lineage does not match.
+    `on_called` is given the id and address of an unknown node of this cluster, and may make it a
+    peer. Otherwise that node is refused, and gets the result of `members`, which may have about
+    3 KiB. On the refused side, `on_refused` is called with it. `on_copied` is called with a
+    description if a peer has seen another run of this node that cannot exist, and `on_other_epoch`
+    with the epoch of a peer whose lineage does not match.
 
     `levels` has the feature levels that this build supports and requires of peers. The transport
     records there what the peers advertise. With `security`, all connections use mutual TLS, and
@@ -116,6 +115,7 @@ class PeerTransport:
         on_refused: Callable[[str, object], None] = lambda peer_id, members: None,
         on_copied: Callable[[str, str], None] = lambda peer_id, what: None,
         on_other_epoch: Callable[[str, str], None] = lambda peer_id, epoch: None,
+        on_called: Callable[[str, str], None] = lambda peer_id, address: None,
         members: Callable[[], object] = lambda: None,
         runs: PeerRuns | None = None,
         levels: Levels | None = None,
@@ -129,6 +129,7 @@ class PeerTransport:
         self.on_refused = on_refused
         self.on_copied = on_copied
         self.on_other_epoch = on_other_epoch
+        self.on_called = on_called
         self.members = members
         self._runs = runs or PeerRuns()
         self._levels = levels or Levels()
@@ -362,6 +363,7 @@ class PeerTransport:
             runs=own.runs,
             lineage=own.lineage,
             recovered_index=own.recovered_index,
+            address=own.address,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 
@@ -423,6 +425,9 @@ class PeerTransport:
         peer = self._peers.get(hello.node_id) if self._running else None
         try:
             self._check_certificate(incoming.certificate, hello.node_id)
+            if peer is None and self._running and self._may_be_member(hello):
+                self._call("on_called", self.on_called, hello.node_id, hello.address)
+                peer = self._peers.get(hello.node_id)
             check_hello(hello, self._cluster_id, self._self_id, self._own_run().lineage)
             if peer is None:
                 raise self._unknown(hello)
@@ -439,6 +444,18 @@ class PeerTransport:
             raise
         self._log.welcomed(hello.node_id)
         return Welcome(self._levels.own)
+
+    def _may_be_member(self, hello: Hello) -> bool:
+        """Return whether an unknown caller takes part in this node's cluster, as far as its hello
+        shows. If this node is empty, it can still adopt the caller's epoch."""
+        own = self._own_run()
+        is_empty = own.is_new and not own.lineage.origin
+        return (
+            (hello.cluster_id, hello.target_id) == (self._cluster_id, self._self_id)
+            and hello.node_id != self._self_id
+            and not hello.is_new
+            and (is_empty or not mismatch(self._self_id, own.lineage, hello.node_id, hello.lineage))
+        )
 
     def _check_level(self, peer_id: str, level: int) -> None:
         """Note the feature level of a peer's build. Raises RefusedError if it is too low."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 
+from coord.replication.entry_kinds import NO_OP
 from coord.replication.port import (
     MembershipChange,
     NotLeaderError,
@@ -102,6 +103,23 @@ class Leading:
         Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
         way."""
         return self._transfer.begin(target, self._able_to_lead(), done)
+
+    def admits(self, peer_id: str, nonce: int) -> bool:
+        """Return whether a member without data may follow this node (see `join_rules`).
+
+        Its first question of a run and term appends the entry that has to be committed for that."""
+        progress = self._account.while_leading()
+        if progress is None or peer_id not in self._electorate.peers:
+            return False
+        asked, index = progress.admissions.get(peer_id, (None, 0))
+        if asked == nonce:
+            return index <= self._engine.commit_index
+        with contextlib.suppress(WriteBlockedError):  # the member will ask again
+            self._check_writable()
+            index, _ = self._engine.propose(b"", NO_OP)
+            progress.admissions[peer_id] = (nonce, index)
+            self.flush()
+        return False
 
     def _able_to_lead(self) -> set[str]:
         context, progress = self._context, self._account.while_leading()

@@ -40,6 +40,7 @@ class LeaderProgress:
     snapshots: dict[str, SnapshotSender] = field(default_factory=dict)
     catching_up: dict[str, float] = field(default_factory=dict)  # when it last needed the WAL
     wants_snapshot: set[str] = field(default_factory=set)
+    admissions: dict[str, tuple[int, int]] = field(default_factory=dict)  # nonce, index of entry
 
     def last_sent(self) -> dict[str, int]:
         """Return the number of the last append to each peer that was sent one."""
@@ -89,12 +90,18 @@ class LeaderAccount:
         return is_new and peer_id in self._connected and peer_id not in progress.heard_at
 
     def may_send_to(self, peer_id: str) -> bool:
-        """Return whether more may be in flight to the peer."""
+        """Return whether more may be in flight to the peer.
+
+        A learner gets no entries until one of this term is committed. With a newer log than any
+        voter, it would refuse every candidate that has its promotion, and never stand itself."""
+        engine = self._engine
+        if peer_id in self._electorate.learners and engine.commit_index < engine.own_term_index:
+            return False
         progress = self.current()
         is_full = progress.flows[peer_id].in_flight_bytes >= self._settings.max_in_flight_bytes
         if is_full or peer_id in progress.snapshots:
             return False
-        if peer_id not in self._connected or self.is_in_memory(self._engine.next_index(peer_id)):
+        if peer_id not in self._connected or self.is_in_memory(engine.next_index(peer_id)):
             return True
         progress.catching_up[peer_id] = self._real_now()
         return False

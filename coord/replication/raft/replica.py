@@ -127,7 +127,8 @@ class Replica:
         self._following = Following(
             context, self._joining, self.snapshots, self.staleness, self.state_check
         )
-        self._changes.listeners = (self.snapshots, self.leading)
+        self._joining.admits = self.leading.admits
+        self._changes.listeners = (self.snapshots, self.leading, self.known_peers)
         owner.serve(
             context.log,
             context.account,
@@ -233,7 +234,7 @@ class Replica:
         if peer_id in self.known_peers.addresses:
             self.context.connected.add(peer_id)
             self.engine.connected(peer_id)
-            self._joining.ask(peer_id)
+            self._joining.connected(peer_id)
             self.reconfiguration.tell(peer_id)
             self.vitals.connected(peer_id)
 
@@ -254,6 +255,11 @@ class Replica:
         """Take the answer of a peer that does not know this node and names the members."""
         if is_members(fields) and fields["index"] <= self._plausibility.index_limit():
             self.reconfiguration.refused(peer_id, fields)
+
+    def called(self, peer_id: str, address: str) -> None:
+        """Note that an unknown node, which is not new itself, has dialled this one. `address` is
+        that of its `OwnRun`."""
+        self.known_peers.called(peer_id, address)
 
     def heard_epoch(self, epoch: str) -> None:
         """Take the answer of a peer that has refused this node because of its epoch."""
@@ -329,11 +335,13 @@ class Replica:
     def own_run(self) -> OwnRun:
         """The present run of this node, without its id."""
         boot_id, own = self.context.outbox.boot_id, self.own_join
+        entry = self.electorate.membership.find(self.electorate.self_id) if own.votes else None
         return OwnRun(
             boot_id,
             is_new=not own.follows,
             lineage=lineage_of(own.stored),
             recovered_index=self._recovered_index,
+            address="" if entry is None else entry.peer_address,
         )
 
     # Messages that are not accepted

@@ -49,7 +49,7 @@ class ReplicaContext:
         self.connected: set[str] = set()
         self.write_block_reason: str | None = None
         self.seeds = membership(0, members)
-        self.first = first_membership(self.seeds, boot.join_state.founders)
+        self.first = first_membership(self.seeds.members, boot.join_state.founders)
         self.log = _open_log(boot, ports, membership_of(boot.snapshot, self.first))
         self.electorate = Electorate(self_id, self.log.memberships.latest)
         self.own_join = OwnJoin(boot.join_state)
@@ -73,6 +73,14 @@ class ReplicaContext:
         """The role of the engine; LEARNER unless this node may vote."""
         may_vote = self.own_join.votes and self.electorate.votes
         return self.engine.role if may_vote else Role.LEARNER
+
+    def count_by_founders(self, told: Membership) -> None:
+        """Derive `first` from the stored founders again. `told` is the membership of a peer, which
+        supplies the addresses that the configuration lacks."""
+        if founders := self.own_join.stored.founders:
+            rows = (*told.members, *self.first.members)
+            self.first = first_membership([one for one in rows if one.peer_address], founders)
+            self.log.memberships.replace_first(self.first)
 
 
 def _open_log(boot: Boot, ports: ReplicaPorts, start: Membership) -> EngineLog:

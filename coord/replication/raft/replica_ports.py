@@ -87,7 +87,8 @@ class OwnRun:
     """The present run of this node.
 
     `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
-    directory. `recovered_index` is the last log index that this run found on disk."""
+    directory. `recovered_index` is the last log index that this run found on disk. `address` is
+    its peer address as a member, or "" until it votes."""
 
     boot_id: int
     run_id: str = ""
@@ -95,3 +96,4 @@ class OwnRun:
     runs: tuple[PeerRun, ...] = ()
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int | None = None
+    address: str = ""

@@ -157,6 +157,7 @@ def test_only_the_present_leader_can_hand_over() -> None:
 
 def test_an_acknowledgement_waits_for_the_disk_and_presence_does_not() -> None:
     world = World()
+    world.outbox.clear()
     world.append("n2", 3, [3, b"\x00a"], read=4)
     assert [m["type"] for _, m in world.outbox] == ["seen"]
     assert world.outbox[0][1]["read"] == 4

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from chaos.sim.disk import SimDisk
 from coord.replication.host.boot import open_storage
 from coord.replication.membership import encode_members
 from coord.replication.port import Role
+from coord.replication.raft.membership.join_protocol import NOT_JOINING
 from coord.replication.raft.replica_ports import Boot
-from coord.replication.storage.writes import StoreBoot, StoreJoinState, StoreVote
+from coord.replication.settings import ReplicaSettings
+from coord.replication.storage.writes import StoreBoot, StoreJoinState
 from coord.storage.wal import JoinState, Standing
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
@@ -37,8 +41,10 @@ class World(ReplicaWorld):
             "virgin": term == 0,
             "votes": term > 0,
             "founders": [],
+            "admits": False,
         }
-        self.deliver(peer, "introduction", term, **{**values, **fields})
+        told = {name: value for name, value in (values | fields).items() if value is not None}
+        self.deliver(peer, "introduction", term, **told)
 
     def copy(self, peer: str, term: int, *terms: int, prev: tuple[int, int], commit: int) -> None:
         """An append of entries of these terms."""
@@ -53,10 +59,9 @@ class World(ReplicaWorld):
 
 
 def rejoining(term: int = 5) -> World:
-    """Both others have answered with this term."""
+    """n2 has admitted it in this term."""
     world = World()
-    world.answer("n2", term)
-    world.answer("n3", term)
+    world.answer("n2", term, admits=True, founders=[list(f) for f in FOUNDERS])
     world.sync()
     world.outbox.clear()
     return world
@@ -78,8 +83,7 @@ def test_a_new_node_says_nothing_and_never_stands() -> None:
 
 def test_answers_to_another_run_do_not_count() -> None:
     world = World()
-    world.answer("n2", 5)
-    world.answer("n3", 5, nonce=world.nonce + 1)
+    world.answer("n2", 5, admits=True, nonce=world.nonce + 1)
     assert not world.replica.own_join.follows
 
 
@@ -122,7 +126,6 @@ def test_a_vote_that_was_forgotten_is_not_given_again() -> None:
     world.copy("n2", 5, 5, prev=(1, 0), commit=2)
     world.sync()
     assert world.replica.role is Role.FOLLOWER
-    assert StoreVote(5, "n2") in world.operations
     assert not world.asked_for_vote("n3", 5)
     assert world.asked_for_vote("n3", 6)
 
@@ -161,13 +164,48 @@ def test_leaders_before_the_answered_terms_are_refused() -> None:
     assert world.replica.log.last_index == 1
 
 
-def test_restarted_while_it_follows_it_needs_no_more_answers() -> None:
+def test_restarted_while_it_follows_it_needs_only_the_founders() -> None:
     world = World(JoinState(1, Standing.FOLLOWS), term=5)
     assert not world.asked_for_vote("n3", 6)
     world.copy("n2", 6, 6, prev=(1, 0), commit=2)
     world.sync()
+    assert world.replica.role is Role.LEARNER
+    world.answer("n2", 6, founders=[list(f) for f in FOUNDERS])
     assert world.replica.role is Role.FOLLOWER
-    assert world.operations[-1] == StoreJoinState(JoinState(1, Standing.VOTES))
+    assert world.operations[-1] == StoreJoinState(JoinState(1, Standing.VOTES, FOUNDERS))
+
+
+def test_a_node_that_an_older_release_rebuilt_learns_the_founders() -> None:
+    longer = members_of("n1", "n2", "n3", "n4", "n5")
+    world = ReplicaWorld(members=longer, join_state=JoinState(9, Standing.VOTES))
+    assert {m["nonce"] for _, m in world.take("introduce")} == {NOT_JOINING}
+    world.nonce = NOT_JOINING
+    World.answer(world, "n2", 1, founders=[list(f) for f in FOUNDERS])
+    assert world.replica.electorate.membership.members == MEMBERS
+    assert world.operations[-1] == StoreJoinState(JoinState(9, Standing.VOTES, FOUNDERS))
+
+
+def test_under_a_leader_of_an_older_release_all_answers_admit_it() -> None:
+    world = World()
+    world.answer("n2", 6, admits=None)
+    assert not world.replica.own_join.follows
+    world.answer("n3", 5)
+    assert (world.replica.own_join.follows, world.replica.engine.term) == (True, 6)
+
+
+@pytest.mark.parametrize("address", ["n2:1", ""])
+def test_a_node_that_is_called_while_it_listens_founds_nothing(address: str) -> None:
+    settings = ReplicaSettings(bootstrap_wait_s=1.0)
+    alone, called = (ReplicaWorld(size=1, join_state=NEW, settings=settings) for _ in range(2))
+    for world in (alone, called):
+        world.tick(0.9)
+        assert not world.replica.own_join.stored.founders
+    called.replica.called("n2", address)
+    for world in (alone, called):
+        world.tick(0.2)
+    assert alone.replica.own_join.votes
+    assert not called.replica.own_join.stored.founders
+    assert "list n2 in `members`" in called.replica.own_join.waits_for
 
 
 def test_restarted_before_it_follows_it_asks_again() -> None:
@@ -175,7 +213,7 @@ def test_restarted_before_it_follows_it_asks_again() -> None:
     world.answer("n2", 6)
     world.copy("n2", 6, 6, prev=(1, 0), commit=2)
     assert not world.replica.own_join.follows
-    world.answer("n3", 5)
+    world.answer("n2", 6, admits=True)
     assert world.replica.own_join.follows
 
 

@@ -203,7 +203,7 @@ def test_who_says_it_was_removed_by_an_entry_beyond_reason_is_not_believed() -> 
 
 
 def facts(term: int, index: int = 0) -> Facts:
-    return Facts(1, False, True, term, (), membership(index, members_of("n1", "n2", "n3")))
+    return Facts(1, False, True, term, (), membership(index, members_of("n1", "n2", "n3")), True)
 
 
 def test_a_new_node_takes_a_term_only_from_answers_that_agree() -> None:

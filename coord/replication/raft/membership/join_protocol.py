@@ -1,5 +1,6 @@
 """The protocol by which a replica joins its cluster. It queries the other members, answers their
-queries, and acts on the decisions of `join_rules`. A replica that votes only answers."""
+queries, and acts on the decisions of `join_rules`. A replica that votes asks only for the
+founders, if it lacks them."""
 
 from __future__ import annotations
 
@@ -26,12 +27,16 @@ from coord.storage.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
 FORGET_APPLICANT_S = 1.0
+NOT_JOINING = 0  # the nonce of a node that votes
 
 
 class JoinProtocol:
     """The joining role of a replica.
 
-    `handlers` has the handler of each message type. `nonce` marks the questions of this run."""
+    `handlers` has the handler of each message type. `nonce` marks the questions of this run.
+    `admits` is `Leading.admits`."""
+
+    admits: Callable[[str, int], bool]
 
     def __init__(self, context: ReplicaContext, known: KnownPeers, nonce: int) -> None:
         self._context = context
@@ -47,6 +52,7 @@ class JoinProtocol:
         self._nonce = nonce
         self._answers: dict[str, Facts] = {}
         self._asked_at = -ASK_AGAIN_S
+        self._founds_at = self._now() + context.settings.bootstrap_wait_s
         self._told = (0, 0)  # term and commit index of the leader's appends
         self._applicants: dict[str, tuple[int, float]] = {}  # nonce, and time of arrival
         self.handlers: dict[str, Callable[[str, Message], None]] = {
@@ -68,13 +74,20 @@ class JoinProtocol:
         if now - self._asked_at >= ASK_AGAIN_S:
             self._asked_at = now
             for peer_id in sorted(self._context.connected):
-                self.ask(peer_id)
+                self._ask(peer_id, self._nonce)
         self.advance()
 
-    def ask(self, peer_id: str) -> None:
-        """Ask a peer, unless this node votes."""
+    def connected(self, peer_id: str) -> None:
+        """Ask a peer, unless this node votes and knows who the members are, and where."""
+        present = self._electorate.membership
+        has_addresses = all(member.peer_address for member in present.members)
         if not self._own.votes:
-            self._outbox.transmit(peer_id, self._outbox.make("introduce", nonce=self._nonce))
+            self._ask(peer_id, self._nonce)
+        elif present.index == 0 and not (self._own.stored.founders and has_addresses):
+            self._ask(peer_id, NOT_JOINING)
+
+    def _ask(self, peer_id: str, nonce: int) -> None:
+        self._outbox.transmit(peer_id, self._outbox.make("introduce", nonce=nonce))
 
     def heard_append(self, term: int, commit_index: int) -> None:
         """Note the commit index that the current leader sent."""
@@ -99,11 +112,14 @@ class JoinProtocol:
     def _step(self) -> bool:
         """Carry out one decision. Return False if there is nothing to do but wait."""
         own, virgin = self._own.stored, self._is_virgin()
-        known = self._electorate.membership
-        match decide(self._electorate.self_id, own, virgin, known, self._answers):
+        known, callers = self._electorate.membership, self._known.guests
+        match decide(self._electorate.self_id, own, virgin, known, self._answers, callers):
             case Wait(why):
                 self._own.waits_for = why
                 return own.standing is Standing.FOLLOWS and self._finish_rejoining()
+            case Choose() if not own.origin and self._now() < self._founds_at:
+                self._own.waits_for = "listening for an existing cluster before starting a new one"
+                return False
             case Choose(founders):
                 epoch = epoch_of(own.origin, founders) if own.origin else own.epoch
                 self._set(replace(own, founders=founders, epoch=epoch))
@@ -117,20 +133,29 @@ class JoinProtocol:
     def _finish_rejoining(self) -> bool:
         engine, log = self._engine, self._log
         term, told = self._told
-        if engine.leader_id is None or term != engine.term:
+        leader = self._answers.get(engine.leader_id or "")
+        if leader is None or not leader.votes or term != engine.term:
             return False
         if not has_caught_up(told, log.term_at(told), term, log.synced_index):
             return False
-        engine.vote_for_leader()
-        self._begin_to_vote(replace(self._own.stored, founders=()))
+        witness = max(self._answers.values(), key=lambda one: (one.votes, bool(one.founders)))
+        self._begin_to_vote(replace(self._own.stored, founders=witness.founders))
+        self._context.count_by_founders(leader.membership)
         return True
+
+    def _learn_founders(self, voter: Facts) -> None:
+        """Take what this voter lacks from another one: the addresses of founders that are not in
+        its configuration, or the founders themselves if an older release rebuilt it."""
+        if voter.founders and not self._own.stored.founders:
+            self._set(replace(self._own.stored, founders=voter.founders))
+        self._context.count_by_founders(voter.membership)
 
     def _begin_to_vote(self, join_state: JoinState) -> None:
         self._own.waits_for = ""
         self._answers.clear()
         # All peers have to learn that this node votes, even those that never asked.
         for peer_id in self._electorate.peers:
-            self._applicants.setdefault(peer_id, (0, -math.inf))
+            self._applicants.setdefault(peer_id, (NOT_JOINING, -math.inf))
         self._set(replace(join_state, standing=Standing.VOTES))
         self._election.may_stand(self._now())
 
@@ -148,7 +173,7 @@ class JoinProtocol:
         fresh = log.getCurrentTerm() == 0 and log.getVotedForNodeId() is None
         return fresh and log.last_index <= 1
 
-    def _answer(self, peer_id: str, nonce: int) -> None:
+    def _answer(self, peer_id: str, nonce: int, *, admits: bool = False) -> None:
         """Answer a peer from durable facts: the answer waits until all earlier writes are
         durable."""
         own = self._own.stored
@@ -161,6 +186,7 @@ class JoinProtocol:
             founders=[list(founder) for founder in own.founders],
             members_index=self._electorate.membership.index,
             members=encode_members(self._electorate.membership.members),
+            admits=admits,
         )
         self._outbox.promise(peer_id, answer)
 
@@ -169,10 +195,14 @@ class JoinProtocol:
 
         First forget what the peer had acknowledged before it lost its data: the peer relies on
         that."""
+        nonce = message["nonce"]
+        if nonce == NOT_JOINING:
+            self._answer(peer_id, nonce)
+            return
         if self._engine.role is Role.LEADER:
             self._account.note_run(self._account.current(), peer_id, message["boot"])
-        self._applicants[peer_id] = (message["nonce"], self._now())
-        self._answer(peer_id, message["nonce"])
+        self._applicants[peer_id] = (nonce, self._now())
+        self._answer(peer_id, nonce, admits=self.admits(peer_id, nonce))
 
     def _on_behind(self, peer_id: str, message: Message) -> None:
         """Raise the boot id of this run above the last one that the peer knows.
@@ -185,17 +215,21 @@ class JoinProtocol:
     def _on_introduction(self, peer_id: str, message: Message) -> None:
         if message["votes"]:
             self._applicants.pop(peer_id, None)
-        if self._own.votes or message["nonce"] != self._nonce:
-            return
         membership = Membership(message["members_index"], decode_members(message["members"]))
         founders = tuple((node_id, number) for node_id, number in message["founders"])
-        self._answers[peer_id] = Facts(
+        facts = Facts(
             message["incarnation"],
             message["virgin"],
             message["votes"],
             message["term"],
             founders,
             membership,
+            message.get("admits"),
         )
-        self._known.hear(membership)
-        self.advance()
+        if self._own.votes:
+            if facts.votes and peer_id in self._electorate.peers:
+                self._learn_founders(facts)
+        elif message["nonce"] == self._nonce:
+            self._answers[peer_id] = facts
+            self._known.hear(membership)
+            self.advance()

@@ -7,33 +7,32 @@ had voted for. So a node with a new directory is silent at first and asks all ot
 they know. Each question carries a nonce of this run, so that no answer is older than the loss. The
 members answer from durable facts.
 
-Founding. No node has any data: all of them are new. Each node then chooses the founders, once and
-durably: the members, with the incarnations that it saw. It may vote as soon as every other member
-has chosen the same founders, or one member with the same founders already votes. A directory that
-is lost later gets another incarnation, which is in no list of founders, and no node chooses a
-second time. So a node that lost its directory cannot pass for a founder. Nodes that were
-restored from the same backup found a cluster in the same way, and never rejoin one.
+Founding. No node has any data: all of them are new, and no other node calls this one as a member.
+Each node then chooses the founders, once and durably: the members, with the incarnations that it
+saw. It may vote as soon as every other member has chosen the same founders, or one member with the
+same founders already votes. A directory that is lost later gets another incarnation, which is in no
+list of founders, and no node chooses a second time. So a node that lost its directory cannot pass
+for a founder. Nodes that were restored from the same backup found a cluster in the same way, and
+never rejoin one.
 
-Rejoining. All other voters have answered, and a majority of the cluster still votes. The latest
-membership that any of them named says who the voters are. For every leader that this node can have
-voted for or acknowledged, one of the voters has stored the term. So all promises of this node are
-of terms up to M, the highest term in the answers. The node raises its own term to M and follows.
-What it acknowledges from now on, to leaders of term M or later, contradicts no earlier vote. It may
-vote once its log durably holds everything up to the commit index of such a leader. The leader must
-have sent that commit index after it answered, and the entry at that index must be of the leader's
-own term. Then the log holds everything that was ever committed with the lost acknowledgements (Raft
-section 5.4.3). In that leader's term, the node counts as having voted for the leader.
+Admission. The leader appends an entry when the node asks, and admits the node once that entry is
+committed, which happens without it. Every candidate that has one of the node's lost votes lacks
+that entry, so it can no longer win a later term. The node adopts the leader's term and follows.
+None of this depends on who the node believes the members to be. A new learner takes the same path.
 
-Joining. A node that was added as a learner takes the same path, but answers from a majority of the
-voters are enough for it to follow. Its vote does not count while it is a learner. It may have been
-promoted before, or have been a voter in an earlier life. Even then, any majority has a node that
-knows of its promises: another voter that elected the leader in question, or a node that has the
-membership change which removed this one.
+Catching up. The node may vote once its log durably holds everything up to a commit index that a
+leader sent after the admission, if the entry there is of that leader's own term. The log then holds
+everything that was committed with the lost acknowledgements (Raft section 5.4.3), and the node
+refuses every candidate of that term or an earlier one.
+
+A leader of release 0.8.0 or earlier admits nobody. While a voter runs such a release, the node
+follows once all other voters have answered, or a majority if it is a learner, in the highest term
+that they named. This is safe only while no change of members is under way.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from coord.common.records import dataclass
 from coord.replication.membership import Membership, same_ids
@@ -46,7 +45,7 @@ class Facts:
     """The facts that a member reported about itself. They were durable when it reported them.
 
     `virgin`: the member has term 0, no vote and no log, or is restored and has taken no part
-    yet."""
+    yet. `admits`: it leads, and admits this node; None if its release admits nobody."""
 
     incarnation: int
     virgin: bool
@@ -54,6 +53,7 @@ class Facts:
     term: int
     founders: Founders
     membership: Membership
+    admits: bool | None = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,12 +86,17 @@ Decision = Choose | Follow | BeginToVote | Wait
 
 
 def decide(
-    self_id: str, own: JoinState, virgin: bool, known: Membership, answers: Mapping[str, Facts]
+    self_id: str,
+    own: JoinState,
+    virgin: bool,
+    known: Membership,
+    answers: Mapping[str, Facts],
+    callers: Collection[str] = (),
 ) -> Decision:
     """Return what a node that does not vote yet does next.
 
     `answers` holds the answers to the questions of this run, by peer. `virgin` and `known` describe
-    this node."""
+    this node. `callers` are the unknown nodes that have called it as a member."""
     founders = own.founders
     if founders and any(facts.votes and facts.founders == founders for facts in answers.values()):
         return BeginToVote()
@@ -99,8 +104,7 @@ def decide(
         return Wait(unlikely)
     latest = _latest(known, answers)
     peers = [peer for peer in latest.voters if peer != self_id]
-    missing = [peer for peer in peers if peer not in answers]
-    if founders and not missing and all(answers[p].founders == founders for p in peers):
+    if founders and all(p in answers and answers[p].founders == founders for p in peers):
         return BeginToVote()
     if own.origin and any(facts.votes for facts in answers.values()):
         return Wait(
@@ -109,27 +113,21 @@ def decide(
         )
     if own.standing is Standing.FOLLOWS:
         return Wait("copying the log; this node will vote once it has all committed entries")
-    own_entry = latest.find(self_id)
-    if own_entry is None:
+    if admitted_in := [facts.term for facts in answers.values() if facts.admits]:
+        return Follow(max(admitted_in))
+    if latest.find(self_id) is None:
         return Wait(
             f"this node is not a member (members: {', '.join(latest.ids)}): add it to the cluster "
             "first"
         )
-    if own_entry.learner:
-        return _join(peers, answers)
-    if missing:
-        return Wait(f"waiting for a response from {', '.join(missing)}: {_reason(virgin)}")
-    voters = sum(answers[peer].votes for peer in peers)
-    if voters == 0:
-        return _found(self_id, own, virgin, known, answers)
-    quorum = len(latest.voters) // 2 + 1
-    if voters < quorum:
+    if any(facts.votes for facts in answers.values()):
+        return _await_admission(self_id, latest, answers)
+    if callers:
         return Wait(
-            f"only {voters} other nodes are voting, and {quorum} are required: either the rest are "
-            "also being admitted, or a majority of the nodes have lost their data; in that case, "
-            "restore a data directory that was moved away, or see 'coord recover'"
+            f"an existing cluster counts this node as a member, so it will not start a new one; "
+            f"list {', '.join(sorted(callers))} in `members`, and check that they can be reached"
         )
-    return Follow(max(answers[peer].term for peer in peers))
+    return _found(self_id, own, virgin, known, answers)
 
 
 def has_caught_up(told_commit: int, told_term: int | None, term: int, durable: int) -> bool:
@@ -158,15 +156,6 @@ def _differ_beyond_reason(answers: Mapping[str, Facts]) -> str:
     return ""
 
 
-def _reason(virgin: bool) -> str:
-    if virgin:
-        return (
-            "a node without data can only join once it has reached all members (a new cluster "
-            "needs all of its members to be up once)"
-        )
-    return "this node has not been admitted yet, which requires reaching all members"
-
-
 def _latest(known: Membership, answers: Mapping[str, Facts]) -> Membership:
     """Return the latest membership. At the same index, prefer the one from a node that votes."""
     told = [(facts.membership.index, facts.votes, peer) for peer, facts in answers.items()]
@@ -178,12 +167,30 @@ def _latest(known: Membership, answers: Mapping[str, Facts]) -> Membership:
     return known
 
 
-def _join(peers: Sequence[str], answers: Mapping[str, Facts]) -> Decision:
-    voting = [peer for peer in peers if peer in answers and answers[peer].votes]
-    quorum = len(peers) // 2 + 1
+def _await_admission(self_id: str, latest: Membership, answers: Mapping[str, Facts]) -> Decision:
+    """Explain why no leader has admitted this node yet, or apply the rule of older releases."""
+    peers = [peer for peer in latest.voters if peer != self_id]
+    missing = ", ".join(peer for peer in peers if peer not in answers)
+    voting = [answers[peer] for peer in peers if peer in answers and answers[peer].votes]
+    quorum = len(latest.voters) // 2 + 1
+    if len(voting) < quorum and missing:
+        return Wait(
+            f"waiting for a response from {missing}: a node without data can only join while "
+            f"{quorum} other nodes are voting"
+        )
     if len(voting) < quorum:
-        missing = ", ".join(peer for peer in peers if peer not in voting)
-        return Wait(f"waiting for responses from {quorum} voters; none yet from {missing}")
+        return Wait(
+            f"only {len(voting)} other nodes are voting, and {quorum} are required: either the "
+            "rest are also being admitted, or a majority of the nodes have lost their data; in "
+            "that case, restore a data directory that was moved away, or see 'coord recover'"
+        )
+    if all(facts.admits is not None for facts in voting):
+        return Wait("waiting to be admitted, which needs a leader that can commit a write")
+    if missing and self_id in latest.voters:
+        return Wait(
+            f"waiting for a response from {missing}: until all voters run release 0.9.0 or later, "
+            "a node without data can only rejoin once it has reached all of them"
+        )
     return Follow(max(answers[peer].term for peer in peers if peer in answers))
 
 
@@ -197,6 +204,11 @@ def _found(
     if not same_ids(lists):
         shown = sorted({", ".join(one.ids) for one in lists})
         return Wait(f"the nodes are configured with different members: {'; '.join(shown)}")
+    if missing := [peer for peer in peers if peer not in answers]:
+        return Wait(
+            f"waiting for a response from {', '.join(missing)}: a node without data joins a "
+            "running cluster, and a new cluster needs all of its members to be up once"
+        )
     strangers = [peer for peer in peers if not answers[peer].virgin]
     if strangers or not virgin:
         return Wait(

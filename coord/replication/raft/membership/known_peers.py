@@ -3,16 +3,22 @@
 They are more than the members. A node also talks to the nodes that a peer with a later membership
 named: this is how a node that was away finds the others. While a membership change is not
 committed, it talks to the members of the last committed membership as well. For a short while it
-also talks to a member that has just been removed, so that the member can be told. This concerns
-connections only: none of these nodes counts for a majority because of it.
+also talks to a member that has just been removed, so that the member can be told.
+
+A node without a leader may have missed any number of changes, and log indexes cannot tell whose
+list is later, because an entry may be from a leader that lost. So it also talks to *guests*: nodes
+that call it, and that it does not know, or knows at another address. Once it has a leader, it drops
+all other guests, so a removed node cannot disturb a working cluster.
+
+This concerns connections only: none of these nodes counts for a majority because of it.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from coord.replication.membership import Membership
-from coord.replication.port import Member
+from coord.replication.membership import MAX_MEMBERS, Membership
+from coord.replication.port import Member, Role
 from coord.replication.raft.replica_context import ReplicaContext
 
 FAREWELL_S: Final = 3.0  # how long a node still talks to a removed member
@@ -20,12 +26,13 @@ FAREWELL_S: Final = 3.0  # how long a node still talks to a removed member
 
 class KnownPeers:
     """The addresses, by id, of all other nodes that this one talks to. The `addresses` dict is
-    replaced, never changed."""
+    replaced, never changed. `guests` has the addresses of the guests; "" if one gave none."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._told: Membership | None = None  # the latest membership that another node named
         self._departed: dict[str, tuple[str, float]] = {}  # address, and when to forget it
+        self.guests: dict[str, str] = {}
         self.addresses: dict[str, str] = self._all_addresses()
 
     def hear(self, told: Membership) -> None:
@@ -33,6 +40,23 @@ class KnownPeers:
         latest = self._context.electorate.membership.index
         if told.index > max(latest, -1 if self._told is None else self._told.index):
             self._told = told
+            self.update()
+
+    def called(self, peer_id: str, address: str) -> None:
+        """Take a node as a guest, unless this one has a leader.
+
+        The only voter of a cluster cannot have missed a change, so a caller has another history."""
+        context = self._context
+        is_alone = context.role is not Role.LEARNER and context.electorate.quorum == 1
+        if not is_alone and self._leader_id() is None:
+            if peer_id not in self.guests and len(self.guests) >= MAX_MEMBERS:
+                del self.guests[next(iter(self.guests))]
+            self.guests[peer_id] = address
+            self.update()
+
+    def role_changed(self, leader_id: str | None, *, stopped_leading: bool) -> None:
+        """See `RoleListener.role_changed`."""
+        if self.guests:
             self.update()
 
     def removed(self, member: Member) -> None:
@@ -48,11 +72,19 @@ class KnownPeers:
         self.update()
 
     def update(self) -> None:
-        """Report the addresses if they have changed."""
+        """Drop the guests that are no longer needed, and report the addresses if they changed."""
+        if self.guests and (leader_id := self._leader_id()) is not None:
+            self.guests = {peer: at for peer, at in self.guests.items() if peer == leader_id}
         addresses = self._all_addresses()
         if addresses != self.addresses:
             self.addresses = addresses
             self._context.ports.peers_changed(dict(addresses))
+
+    def _leader_id(self) -> str | None:
+        """Return this node if it leads, or the leader that it has just heard from."""
+        context = self._context
+        is_live = context.role is Role.LEADER or context.election.leader_is_fresh(context.now())
+        return context.engine.leader_id if is_live else None
 
     def _all_addresses(self) -> dict[str, str]:
         context = self._context
@@ -64,7 +96,8 @@ class KnownPeers:
             sources.append(self._told)
         found = {peer: address for peer, (address, _) in self._departed.items()}
         for source in sources:
-            found.update((member.node_id, member.peer_address) for member in source.members)
+            found.update((m.node_id, m.peer_address) for m in source.members if m.peer_address)
+        found.update((peer, address) for peer, address in self.guests.items() if address)
         return {
             peer: address for peer, address in found.items() if peer != context.self_id and address
         }

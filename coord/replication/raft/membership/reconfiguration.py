@@ -118,6 +118,9 @@ class Reconfiguration:
         The removal may also be in its own log, but that entry may be older than a later one that
         added the node again."""
         told = Membership(message["index"], decode_members(message["members"]))
+        sender = told.find(peer_id) if told.index > 0 else None
+        if sender is not None and sender.peer_address != self._known.addresses.get(peer_id):
+            self._known.called(peer_id, sender.peer_address)  # it was removed and added again
         if told.index <= self._electorate.membership.index:
             return
         if (
@@ -157,6 +160,14 @@ class Reconfiguration:
             refuse(
                 MembershipRefusal.LEADER_LEAVES,
                 f"{self._self_id} is the leader; transfer leadership first",
+            )
+        others = [one for one in present.members if one.node_id != self._self_id]
+        staying = [one for one in others if change != Remove(one.node_id)]
+        if unknown := [one.node_id for one in staying if not one.peer_address]:
+            refuse(
+                MembershipRefusal.UNKNOWN_MEMBER,
+                f"the leader {self._self_id} has no address for {', '.join(unknown)}; list all "
+                "members in its `members` setting and restart it",
             )
         members = changed(present, change)
         if isinstance(change, Promote):

@@ -63,7 +63,7 @@ class SnapshotExchange:
         self._log = context.log
         self._account = context.account
         self._connected = context.connected
-        self._first = context.first
+        self._context = context
         self._turns = context.turns
         self._health = context.health
         self._machine = machine
@@ -441,7 +441,7 @@ class SnapshotExchange:
             loaded()
             if self._log.term_at(meta.index) != meta.term:
                 base = (BASE_COMMAND, meta.index, meta.term)
-                self._log.reset_to(base, membership_of(meta, self._first))
+                self._log.reset_to(base, membership_of(meta, self._context.first))
             self._engine.snapshot_installed(meta.index)
             self.latest, self._loaded_bytes = meta, self._receiver.size
             self._succeeded()
