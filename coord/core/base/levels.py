@@ -10,14 +10,14 @@ To change a rule, add a constant at the unreleased level, and ask `state.level >
 old rule stays in the domain's `legacy` module, because old logs are replayed with it. Task options
 state their levels in `proto/coord/v1/task_options.toml`.
 
-Levels up to 12 are released, so their rules must not change.
+Levels up to 13 are released, so their rules must not change.
 
 Clients and workers import this module too, so it must import nothing else from the core.
 """
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 13
+HIGHEST_LEVEL: Final = 14
 """The highest level that this build supports."""
 
 # Level 1
@@ -349,3 +349,5 @@ LOG_BACKUP_LEVEL: Final = 13
 """The leader can back up its log continuously."""
 VITALS_LEVEL: Final = 13
 """Nodes exchange vitals. An older build closes the connection on that message."""
+
+# Level 14 has no rules yet.
