@@ -56,13 +56,13 @@ class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
     def __init__(
-        self, directory: Path, build: Build, settings: Mapping[str, int], size: int
+        self, directory: Path, build: Build, settings: Mapping[str, int | str], size: int
     ) -> None:
         """Let the build set up and start the nodes, with TLS and users if it has them."""
         secure = {"secure": True} if build.level >= AUTH_LEVEL else {}
         options = {"nodes": size, "base_port": free_base_port(size), "settings": settings, **secure}
         made = f"LocalCluster({str(directory)!r}, **{options!r})"
-        self.cluster = cluster = LocalCluster(directory)
+        self.cluster = cluster = LocalCluster(directory, settings=settings)
         self.level = build.level  # the feature level at which the cluster starts
         self.builds: dict[str, Build] = {}
         try:
