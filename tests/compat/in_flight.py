@@ -1,4 +1,4 @@
-"""Records the data of a release: a data directory and a backup with work of every kind in flight.
+"""Records the data of a release: a data directory and backups with work of every kind in flight.
 
     python -m tests.compat.in_flight COMMIT
 
@@ -165,6 +165,15 @@ async def serving(
         yield nodes, connect
 
 
+def continuous_backup(folder: Path) -> dict[str, Any]:
+    """Return the settings of nodes that back up their log to `folder`/continuous."""
+    return {
+        "backup_destination": str(folder / "continuous"),
+        "backup_interval_ms": 31 * DAY_MS,
+        "backup_log_interval_ms": 1_000,
+    }
+
+
 @asynccontextmanager
 async def working(client: Client, app: Agent = agent) -> AsyncIterator[None]:
     config = WorkerConfig(tuple(app.registry.queues), slots=16, lease_ttl_ms=600_000)
@@ -244,7 +253,8 @@ async def store_data(client: Client) -> dict[str, Any]:
 
 
 async def record(folder: Path) -> None:
-    """Write the directories n1 and backup, a SQL database, and facts.json with the work's ids."""
+    """Write the directories n1, backup and continuous, a SQL database, and facts.json with the
+    work's ids. The continuous backup has a nearly empty state, and then all the work as a log."""
     # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
     from tests.compat import (
         in_flight_framework_state,
@@ -259,9 +269,11 @@ async def record(folder: Path) -> None:
     admin = new_token(TokenKind.ACCESS)
     settings: Any = {"admin_token_hash": admin.secret_hash.hex(), "snapshot_entries": 100}
     settings |= {"segment_bytes": 1 << 20, "seal_after_ms": 200}
+    settings |= continuous_backup(folder)
     async with serving(folder, **settings) as (nodes, connect):
         state = nodes.running[0].server.backend.state
         await eventually(lambda: "guarded" in state.settings)
+        await eventually(lambda: nodes.running[0].server.backend.backups.restorable_until_ms, 60)
         async with connect(admin.text) as client:
             with provided(lambda: client):
                 facts: dict[str, Any] = await start_handlers(client)
@@ -297,18 +309,14 @@ def install_in(build: Build) -> None:
         shutil.copy(module, there)
 
 
-def record_with(build: Build, folder: Path) -> None:
-    script = f"from tests.compat.in_flight import *; asyncio.run(record(Path('{folder}')))"
-    build.run("-c", script, timeout_s=300)
-
-
 def main(commit: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         build, out = extract(commit, Path(temporary)), Path(temporary, "out")
         install_in(build)
-        record_with(build, out)
+        script = f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))"
+        build.run("-c", script, timeout_s=300)
         with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
-            for name in ("n1", "backup", "shop.db", "facts.json"):
+            for name in ("n1", "backup", "continuous", "shop.db", "facts.json"):
                 archive.add(out / name, name)
 
 

@@ -76,8 +76,8 @@ def raised_at(*levels: int, long: bool = True) -> object:
 @pytest.mark.parametrize(
     "levels",
     [
-        raised_at(0, 0, 7, 8, 9, 10, 11, 12, 12, *[HIGHEST_LEVEL] * 7, long=False),
-        *(raised_at(*[level] * 17) for level in range(HIGHEST_LEVEL + 1)),
+        raised_at(0, 0, 7, 8, 9, 10, 11, 12, 13, 13, *[HIGHEST_LEVEL] * 8, long=False),
+        *(raised_at(*[level] * 19) for level in range(HIGHEST_LEVEL + 1)),
     ],
 )
 async def test_agents_take_turns(

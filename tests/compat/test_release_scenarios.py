@@ -43,9 +43,9 @@ pytestmark = pytest.mark.slow
     params=[
         *(
             pytest.param(one, marks=pytest.mark.long)
-            for one in ("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
+            for one in ("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
         ),
-        "0.7.0",
+        "0.8.0",
     ],
 )
 def release(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:

@@ -38,7 +38,7 @@ from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
 
-RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
+RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
 OLDEST_AND_NEWEST = [
     RECORDED[0],
     *(pytest.param(one, marks=pytest.mark.long) for one in RECORDED[1:-1]),

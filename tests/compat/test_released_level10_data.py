@@ -123,7 +123,7 @@ async def finish_readers_of_deleted_results(client: Client) -> None:
             assert "deleted with its queue" in ended.error
 
 
-@upgrades_from("0.5.0", "0.6.0", "0.7.0")
+@upgrades_from("0.5.0", "0.6.0", "0.7.0", "0.8.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,

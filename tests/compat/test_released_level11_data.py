@@ -118,7 +118,7 @@ def check_nothing_ran_twice() -> None:
     assert sorted(others) == ["invoice", "model", "poll"]
 
 
-@upgrades_from("0.6.0", "0.7.0")
+@upgrades_from("0.6.0", "0.7.0", "0.8.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,

@@ -84,7 +84,7 @@ async def finish_pinned_runs(client: Client, facts: Facts) -> None:
         assert ledger.read_text() == "first reply\nsecond reply\nsecond reply\n"
 
 
-@upgrades_from("0.7.0")
+@upgrades_from("0.7.0", "0.8.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,

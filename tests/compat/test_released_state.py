@@ -38,7 +38,7 @@ async def wallet(ctx: Context, state: Wallet = Wallet()) -> None:
         "1a8ec2bd",
         *(
             pytest.param(one, marks=pytest.mark.long)
-            for one in ("7790d73a", "c3f079b5", "f16c0d98", "003ef9ed")
+            for one in ("7790d73a", "c3f079b5", "f16c0d98", "003ef9ed", "9004cdcd")
         ),
     ],
 )

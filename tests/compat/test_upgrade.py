@@ -41,7 +41,7 @@ IN_CI = [
     ("0.1.0", "killed", False, 1),
     ("0.2.0", "killed", True, 1),
     ("0.4.0", "killed", True, 1),
-    ("0.7.0", "rolling", True, 3),
+    ("0.8.0", "rolling", True, 3),
 ]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
@@ -260,8 +260,8 @@ async def check_every_tick_ran_once(client: Client) -> None:
 @pytest.mark.parametrize(
     ("release", "ending"),
     [
-        *product(["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"], ["raise", "stay"]),
-        ("0.7.0", "rollback"),
+        *product(["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], ["raise", "stay"]),
+        ("0.8.0", "rollback"),
     ],
 )
 async def test_work_of_every_kind_survives_a_rolling_upgrade(

@@ -58,7 +58,7 @@ def start_work(old: Build, addresses: str, folder: Path) -> recorded.Facts:
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
-@pytest.mark.parametrize("release", ["0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 async def test_transactions_costs_and_events_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:

@@ -54,7 +54,7 @@ def start_work(old: Build, module: ModuleType, addresses: str, file: Path) -> re
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0", "0.8.0"])
 async def test_locks_workspaces_and_budgets_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:

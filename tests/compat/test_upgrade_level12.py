@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(900
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
-@pytest.mark.parametrize("release", ["0.7.0"])
+@pytest.mark.parametrize("release", ["0.7.0", "0.8.0"])
 async def test_cleanups_pauses_and_pins_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:

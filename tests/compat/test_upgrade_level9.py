@@ -92,7 +92,7 @@ async def check_nothing_is_parked(client: Client) -> None:
     ("old_worker", "level_raised"),
     [("killed", "before the workers"), ("drained", "after the workers"), ("drained", "never")],
 )
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 async def test_chats_adapters_forks_and_bulk_actions_survive_a_rolling_upgrade(
     start: Start,
     releases: dict[str, Build],

@@ -1,4 +1,4 @@
-"""Paused runs, cleanups and pinned releases survive an upgrade from 0.7.0, and its rollback.
+"""Paused runs, cleanups and pinned releases survive an upgrade, and its rollback.
 
 Each stage starts runs that have a step running while nodes or workers are replaced. Each run then
 rests until an operator acts on it, at the end of that stage or of a later one. So either release
@@ -155,8 +155,8 @@ def test_a_planted_event_is_caught(tmp_path: Path, event: str, edition: str) -> 
 @pytest.mark.long
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("ending", ["rollback", "raise"])
-@pytest.mark.parametrize("release", ["0.7.0"])
-async def test_a_rolling_upgrade_loses_and_repeats_nothing(
+@pytest.mark.parametrize("release", ["0.7.0", "0.8.0"])
+async def test_pinned_and_paused_runs_survive_a_rolling_upgrade(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:
     old = releases[RELEASES[release]]

@@ -117,7 +117,7 @@ class KeptSite(Site):
 
 
 @pytest.mark.parametrize("ending", ["rollback", "raise"])
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0", "0.8.0"])
 async def test_running_work_survives_the_replacement_of_nodes_and_workers(
     start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
 ) -> None:

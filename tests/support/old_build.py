@@ -23,6 +23,7 @@ _RELEASED = (
     ("0.5.0", "c3f079b5", 10),
     ("0.6.0", "f16c0d98", 11),
     ("0.7.0", "003ef9ed", 12),
+    ("0.8.0", "9004cdcd", 13),
 )
 OLD_COMMITS = {commit: level for _, commit, level in _RELEASED}
 RELEASES = {name: commit for name, commit, _ in _RELEASED}

@@ -39,7 +39,9 @@ from tests.support.rpc import local_node
         pytest.param("0.6.0", "directory", False, marks=pytest.mark.long),
         pytest.param("0.6.0", "backup", True, marks=pytest.mark.long),
         pytest.param("0.7.0", "directory", False, marks=pytest.mark.long),
-        ("0.7.0", "backup", True),
+        pytest.param("0.7.0", "backup", True, marks=pytest.mark.long),
+        pytest.param("0.8.0", "directory", False, marks=pytest.mark.long),
+        ("0.8.0", "backup", True),
     ],
 )
 async def test_only_the_approved_tool_and_the_last_model_call_run(
@@ -62,7 +64,7 @@ async def test_only_the_approved_tool_and_the_last_model_call_run(
     ("source", "raise_level"),
     [("directory", False), pytest.param("backup", True, marks=pytest.mark.long)],
 )
-@pytest.mark.parametrize("release", ["0.7.0"])
+@pytest.mark.parametrize("release", [pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
 async def test_the_state_of_tools_and_an_incremental_thread_are_restored(
     tmp_path: Path, release: str, source: str, raise_level: bool
 ) -> None:
@@ -86,7 +88,13 @@ def regenerate(site: Site, text: str, message_id: str):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "release",
-    ["0.4.0", *(pytest.param(one, marks=pytest.mark.long) for one in ("0.5.0", "0.6.0", "0.7.0"))],
+    [
+        "0.4.0",
+        *(
+            pytest.param(one, marks=pytest.mark.long)
+            for one in ("0.5.0", "0.6.0", "0.7.0", "0.8.0")
+        ),
+    ],
 )
 async def test_released_turns_can_be_replaced_unless_they_have_acted(
     tmp_path: Path, release: str

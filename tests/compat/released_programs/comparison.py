@@ -20,7 +20,7 @@ from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import Outcome
 from tests.support.old_build import ROOT, Build
 
-COMMITS = ("1a8ec2bd", "7790d73a", "c3f079b5", "f16c0d98", "003ef9ed")
+COMMITS = ("1a8ec2bd", "7790d73a", "c3f079b5", "f16c0d98", "003ef9ed", "9004cdcd")
 RECORD = Path(__file__).with_name("record.json")
 
 Outcomes = Mapping[str, Outcome]  # by fault
