@@ -37,11 +37,11 @@ def old(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Start a cluster of a release, with or without snapshots. Clients are its administrator."""
 
-    def started(old: Build, snapshots: bool, size: int) -> MixedCluster:
+    def started(old: Build, snapshots: bool, size: int, **more: int | str) -> MixedCluster:
         settings = {"state_check_interval_ms": 1_000}
         if snapshots:
             settings |= {"snapshot_entries": 100, "keep_entries": 50}
-        nodes = MixedCluster(tmp_path / "cluster", old, settings, size)
+        nodes = MixedCluster(tmp_path / "cluster", old, settings | more, size)
         if nodes.cluster.credentials_file is not None:
             monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
         return nodes

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from importlib.metadata import version
+from typing import Protocol
 
 import pytest
 
@@ -21,7 +22,12 @@ from tests.support.mixed_cluster import Churn, MixedCluster
 from tests.support.old_build import NEW, Build
 
 Load = tuple[AcknowledgedLoad, Churn]
-Start = Callable[[Build, bool, int], MixedCluster]
+
+
+class Start(Protocol):
+    def __call__(
+        self, old: Build, snapshots: bool, size: int, **more: int | str
+    ) -> MixedCluster: ...
 
 
 @asynccontextmanager
