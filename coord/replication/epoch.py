@@ -46,6 +46,12 @@ def epoch_of(origin: str, founders: Founders) -> str:
     return f"{restored_s:09x}{digest[:16]}"
 
 
+def founding_of(founders: Founders) -> str:
+    """Return a name for the founding of a cluster, or "" if the founders are unknown. Unlike an
+    epoch, it also tells apart two clusters of one name that were never restored."""
+    return hashlib.sha256(repr(founders).encode()).hexdigest()[:16] if founders else ""
+
+
 def lineage_of(own: JoinState) -> Lineage:
     if not own.origin:
         return Lineage(own.epoch)

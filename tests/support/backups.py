@@ -66,6 +66,7 @@ class Nodes:
         members = [
             f"n{i + 1}=127.0.0.1:{ports[count + i]},127.0.0.1:{ports[i]}" for i in range(count)
         ]
+        settings = {"bootstrap_wait_ms": 0, **settings}
         self._hardware = hardware
         self.configs = [
             ServerConfig(node_id=f"n{i}", data_dir=directory / f"n{i}", members=members, **settings)

@@ -15,7 +15,12 @@ from coord.node.node import Node
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-SETTINGS = {"shutdown_grace_ms": 0, "election_timeout_ms": 200, "transfer_timeout_ms": 200}
+SETTINGS = {
+    "bootstrap_wait_ms": 0,
+    "shutdown_grace_ms": 0,
+    "election_timeout_ms": 200,
+    "transfer_timeout_ms": 200,
+}
 
 
 class DiskNodes:

@@ -29,7 +29,7 @@ class FoundedCluster:
     _ports: dict[str, list[int]] = field(default_factory=dict)
 
     async def start(self, configuration: Path) -> Node:
-        node = Node(load_config({"shutdown_grace_ms": 100}, configuration))
+        node = Node(load_config({"shutdown_grace_ms": 100, "bootstrap_wait_ms": 0}, configuration))
         await node.start()
         self.stack.push_async_callback(node.stop)
         return node

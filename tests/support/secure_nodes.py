@@ -101,6 +101,7 @@ class SecureCluster:
                 "data_dir": str(self.folder / node_id / "data"),
                 "tls_dir": str(self.tls_dir(node_id)),
                 "shutdown_grace_ms": 500,
+                "bootstrap_wait_ms": 0,
                 "hold_back_ms": 20,
                 "admin_token_hash": ADMIN.secret_hash.hex(),
                 **self._settings,

@@ -19,7 +19,11 @@ async def secured_endpoint(folder: Path) -> AsyncIterator[Client]:
     """Yield a client of the administrator. Its first endpoint is the address of the node."""
     plan = ClusterPlan("c", (NodePlan("n1", "127.0.0.1", free_port(), free_port()),))
     files = create(folder, plan)
-    node = Node(load_config({"shutdown_grace_ms": 100}, files.configuration_of("n1")))
+    node = Node(
+        load_config(
+            {"shutdown_grace_ms": 100, "bootstrap_wait_ms": 0}, files.configuration_of("n1")
+        )
+    )
     await node.start()
     try:
         async with Client(credentials=files.credentials) as admin:

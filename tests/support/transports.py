@@ -40,15 +40,18 @@ class Node:
         self.refusals: list[tuple[str, object]] = []
         self.levels = Levels(level)
         self.copied: list[tuple[str, str]] = []
+        self.calls: list[tuple[str, str]] = []
+        self.run = OwnRun(boot_id, run_id, is_new)
         self.transport = PeerTransport(
             node_id,
             cluster_id,
-            lambda: OwnRun(boot_id, run_id, is_new),
+            lambda: self.run,
             f"127.0.0.1:{port}",
             on_message=lambda peer, message: self.messages.append((peer, message)),
             on_connected=lambda peer: self.events.append(("connected", peer)),
             on_disconnected=lambda peer: self.events.append(("disconnected", peer)),
             on_refused=lambda peer, members: self.refusals.append((peer, members)),
+            on_called=lambda peer, address: self.calls.append((peer, address)),
             members=lambda: {"of": node_id},
             on_copied=lambda peer, what: self.copied.append((peer, what)),
             runs=runs,

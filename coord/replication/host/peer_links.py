@@ -66,7 +66,7 @@ class PeerLinks:
             on_disconnected=driver.on_disconnected,
             on_refused=driver.on_refused,
             on_other_epoch=self._other_epoch,
-            on_called=driver.on_called,
+            on_called=self._called,
             members=self._members,
             on_copied=self._copied,
             runs=self._runs,
@@ -124,6 +124,12 @@ class PeerLinks:
         """Return what an unknown node is told when it is refused."""
         replica = self._driver.replica
         return None if replica is None else replica.reconfiguration.farewell()
+
+    def _called(self, peer_id: str, address: str) -> None:
+        """Make a guest a peer immediately, so that this connection is accepted."""
+        self._driver.on_called(peer_id, address)
+        if (replica := self._driver.active) is not None:
+            self.transport.set_peers(replica.known_peers.addresses)
 
     def _other_epoch(self, peer_id: str, epoch: str) -> None:
         """Let an empty node adopt a peer's epoch. Its connections belong to the previous one."""

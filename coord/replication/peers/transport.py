@@ -364,6 +364,7 @@ class PeerTransport:
             lineage=own.lineage,
             recovered_index=own.recovered_index,
             address=own.address,
+            founding=own.founding,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 
@@ -454,6 +455,7 @@ class PeerTransport:
             (hello.cluster_id, hello.target_id) == (self._cluster_id, self._self_id)
             and hello.node_id != self._self_id
             and not hello.is_new
+            and len({own.founding, hello.founding} - {""}) <= 1
             and (is_empty or not mismatch(self._self_id, own.lineage, hello.node_id, hello.lineage))
         )
 

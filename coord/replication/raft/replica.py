@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
-from coord.replication.epoch import lineage_of
+from coord.replication.epoch import founding_of, lineage_of
 from coord.replication.messages import Message, StampGuard, check_message, is_members
 from coord.replication.port import (
     DiskFault,
@@ -342,6 +342,7 @@ class Replica:
             lineage=lineage_of(own.stored),
             recovered_index=self._recovered_index,
             address="" if entry is None else entry.peer_address,
+            founding=founding_of(own.stored.founders) if own.votes else "",
         )
 
     # Messages that are not accepted

@@ -88,7 +88,8 @@ class OwnRun:
 
     `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
     directory. `recovered_index` is the last log index that this run found on disk. `address` is
-    its peer address as a member, or "" until it votes."""
+    its peer address as a member, and `founding` is `epoch.founding_of` its cluster; both are ""
+    until it votes."""
 
     boot_id: int
     run_id: str = ""
@@ -97,3 +98,4 @@ class OwnRun:
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int | None = None
     address: str = ""
+    founding: str = ""

@@ -67,10 +67,10 @@ class JoinState:
     """How far a node has joined its cluster.
 
     `incarnation` is drawn at random with the data directory; it is 0 in directories from before
-    this field. `founders` are the members with which this node founds, or founded, the cluster.
-    They are chosen once, and are () if this node was not among them. Without any of these fields,
-    the data directory is an older one, and its node votes. `origin` and `epoch` are empty unless
-    the cluster was restored (`coord.replication.epoch`)."""
+    this field. `founders` are the members that founded the cluster. A founder chooses them once,
+    and any other node copies them when it begins to vote; until then they are (). Without any of
+    these fields, the data directory is an older one, and its node votes. `origin` and `epoch` are
+    empty unless the cluster was restored (`coord.replication.epoch`)."""
 
     incarnation: int = 0
     standing: Standing = Standing.VOTES

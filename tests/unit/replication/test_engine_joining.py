@@ -10,7 +10,7 @@ from chaos.sim.disk import SimDisk
 from coord.replication.host.boot import open_storage
 from coord.replication.membership import encode_members
 from coord.replication.port import Role
-from coord.replication.raft.membership.join_protocol import NOT_JOINING
+from coord.replication.raft.membership.join_protocol import NOT_JOINING, UNSEEN_RUNS
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import StoreBoot, StoreJoinState
@@ -263,13 +263,13 @@ def test_a_node_whose_runs_count_from_too_low_is_told_and_counts_on() -> None:
     """Its wall clock was put back when it lost its data."""
     world = World()
     world.deliver("n2", "behind", 0, known=50)
-    assert StoreBoot(51) in world.operations
+    assert StoreBoot(50 + UNSEEN_RUNS) in world.operations
     world.outbox.clear()
     world.tick(0.2)
     asked = world.take("introduce")
-    assert [m["boot"] for _, m in asked] == [51, 51]
+    assert [m["boot"] for _, m in asked] == [50 + UNSEEN_RUNS] * 2
     world.deliver("n3", "behind", 0, known=50)
-    assert world.operations.count(StoreBoot(51)) == 1
+    assert world.operations.count(StoreBoot(50 + UNSEEN_RUNS)) == 1
 
 
 def test_who_asks_with_an_earlier_run_than_known_is_told() -> None:
@@ -285,4 +285,4 @@ def test_who_asks_with_an_earlier_run_than_known_is_told() -> None:
 def test_a_node_that_takes_part_does_not_change_how_its_runs_count() -> None:
     world = World(JoinState())
     world.deliver("n2", "behind", 0, known=50)
-    assert StoreBoot(51) not in world.operations
+    assert StoreBoot(50 + UNSEEN_RUNS) not in world.operations

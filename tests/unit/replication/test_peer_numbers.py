@@ -13,6 +13,7 @@ from coord.replication.membership import encode_members, membership
 from coord.replication.messages import FIELDS, MAX_INDEX, InvalidMessageError, Message
 from coord.replication.port import Role
 from coord.replication.raft import plausibility
+from coord.replication.raft.membership.join_protocol import UNSEEN_RUNS
 from coord.replication.raft.membership.join_rules import Facts, Follow, Wait, decide
 from coord.replication.raft.plausibility import (
     COUNT_FLOOR,
@@ -184,7 +185,7 @@ def test_a_node_that_was_behind_does_not_count_its_runs_from_beyond_reason() -> 
         world.replica.receive("n2", sample("behind", known=MAX_INDEX - 1))
     assert not any(isinstance(operation, StoreBoot) for operation in world.operations)
     world.replica.receive("n2", sample("behind", known=EARLIEST_WALL_MS))
-    assert StoreBoot(EARLIEST_WALL_MS + 1) in world.operations
+    assert StoreBoot(EARLIEST_WALL_MS + UNSEEN_RUNS) in world.operations
 
 
 def test_a_voucher_for_what_is_beyond_reason_is_refused() -> None:

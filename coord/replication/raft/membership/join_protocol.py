@@ -27,6 +27,7 @@ from coord.storage.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
 FORGET_APPLICANT_S = 1.0
+UNSEEN_RUNS = 2**16  # of a lost directory, which only a peer that is down may have seen
 NOT_JOINING = 0  # the nonce of a node that votes
 
 
@@ -51,6 +52,7 @@ class JoinProtocol:
         self._known = known
         self._nonce = nonce
         self._answers: dict[str, Facts] = {}
+        self._unanswered: set[str] = set()  # peers that were asked since they connected
         self._asked_at = -ASK_AGAIN_S
         self._founds_at = self._now() + context.settings.bootstrap_wait_s
         self._told = (0, 0)  # term and commit index of the leader's appends
@@ -68,25 +70,25 @@ class JoinProtocol:
 
     def tick(self) -> None:
         """Ask again if it is time to, and do what has become possible."""
-        if self._own.votes:
+        if self._own.votes and not self._unanswered:
             return
-        now = self._now()
+        now, connected = self._now(), self._context.connected
         if now - self._asked_at >= ASK_AGAIN_S:
             self._asked_at = now
-            for peer_id in sorted(self._context.connected):
-                self._ask(peer_id, self._nonce)
+            self._unanswered &= connected
+            for peer_id in sorted(self._unanswered if self._own.votes else connected):
+                self._ask(peer_id)
         self.advance()
 
     def connected(self, peer_id: str) -> None:
-        """Ask a peer, unless this node votes and knows who the members are, and where."""
-        present = self._electorate.membership
-        has_addresses = all(member.peer_address for member in present.members)
-        if not self._own.votes:
-            self._ask(peer_id, self._nonce)
-        elif present.index == 0 and not (self._own.stored.founders and has_addresses):
-            self._ask(peer_id, NOT_JOINING)
+        """Ask a peer, unless this node votes and knows the founders and the members' addresses."""
+        has_addresses = all(one.peer_address for one in self._electorate.membership.members)
+        if not (self._own.votes and self._own.stored.founders and has_addresses):
+            self._unanswered.add(peer_id)
+            self._ask(peer_id)
 
-    def _ask(self, peer_id: str, nonce: int) -> None:
+    def _ask(self, peer_id: str) -> None:
+        nonce = NOT_JOINING if self._own.votes else self._nonce
         self._outbox.transmit(peer_id, self._outbox.make("introduce", nonce=nonce))
 
     def heard_append(self, term: int, commit_index: int) -> None:
@@ -145,7 +147,7 @@ class JoinProtocol:
 
     def _learn_founders(self, voter: Facts) -> None:
         """Take what this voter lacks from another one: the addresses of founders that are not in
-        its configuration, or the founders themselves if an older release rebuilt it."""
+        its configuration, or the founders themselves if it joined under an older release."""
         if voter.founders and not self._own.stored.founders:
             self._set(replace(self._own.stored, founders=voter.founders))
         self._context.count_by_founders(voter.membership)
@@ -209,10 +211,11 @@ class JoinProtocol:
 
         Otherwise the peer would take messages from an earlier life of this node for later ones."""
         if not self._own.follows and message["known"] >= self._outbox.boot_id:
-            self._outbox.boot_id = message["known"] + 1
+            self._outbox.boot_id = message["known"] + UNSEEN_RUNS
             self._log.store_boot(self._outbox.boot_id)
 
     def _on_introduction(self, peer_id: str, message: Message) -> None:
+        self._unanswered.discard(peer_id)
         if message["votes"]:
             self._applicants.pop(peer_id, None)
         membership = Membership(message["members_index"], decode_members(message["members"]))

@@ -196,9 +196,23 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "rejoining-node-takes-the-lowest-term",
         "coord/replication/raft/membership/join_rules.py",
-        "return Follow(max(answers[peer].term for peer in peers))",
-        "return Follow(min(answers[peer].term for peer in peers))",
+        "return Follow(max(answers[peer].term for peer in peers if peer in answers))",
+        "return Follow(min(answers[peer].term for peer in peers if peer in answers))",
         "tests/unit/replication/test_join_rules.py",
+    ),
+    mutant(
+        "admitted-before-the-entry-is-committed",
+        "coord/replication/raft/leading.py",
+        "return index <= self._engine.commit_index",
+        "return True",
+        "tests/scenario/test_raft_scenarios.py",
+    ),
+    mutant(
+        "guests-stay-under-a-leader",
+        "coord/replication/raft/membership/known_peers.py",
+        "if self.guests and (leader_id := self._leader_id()) is not None:",
+        "if False:",
+        "tests/unit/replication/test_guests.py",
     ),
     mutant(
         "half-of-the-states-are-a-majority",
