@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coord.replication.port import Role
+from tests.support.coord_command import coord_here
 from tests.support.disk_nodes import DiskNodes
 from tests.support.waiting import eventually
 
@@ -43,11 +44,19 @@ async def test_two_voters_serve_although_one_has_never_heard_of_the_other(tmp_pa
             assert (await client.kv.get("order")).value == b"paid"
 
 
-async def test_a_first_node_that_loses_its_disk_rejoins_with_its_first_list(tmp_path):
+@pytest.mark.parametrize("recovered", [False, True])
+async def test_a_first_node_that_loses_its_disk_rejoins_with_its_first_list(
+    tmp_path, capsys, recovered
+):
     # No founder waits here, except n1 on its second disk, for as long as a stalled machine needs.
     async with DiskNodes(tmp_path, 3) as nodes:
         nodes.configure("n1", ["n1"])
         await nodes.serving("n1")
+        if recovered:  # the callers then have an epoch, which the empty node lacks
+            await nodes.stop()
+            done = coord_here(capsys, "recover", "--config", str(nodes.file()), "--yes")
+            assert done.returncode == 0, done.stderr
+            await nodes.serving("n1")
         await add(nodes, "n2", "n1")
         await add(nodes, "n3", "n1", "n2")
         async with nodes.client() as client:
