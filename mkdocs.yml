@@ -204,6 +204,7 @@ nav:
           - internals/replication.md
           - internals/pysyncobj-defects.md
           - internals/membership.md
+          - internals/model.md
           - internals/storage.md
           - internals/references.md
           - internals/replay.md
