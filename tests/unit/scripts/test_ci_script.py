@@ -20,7 +20,7 @@ esac
 """
 STAND_INS = {
     "bin": "apt-get dpkg-query id micromamba npm",
-    "scripts": "setup setup-node setup-real-tools test test-install test-pythons",
+    "scripts": "check-model setup setup-node setup-real-tools test test-install test-pythons",
     ".venv/bin": "mkdocs mypy python ruff uv",
 }
 TESTS = {
@@ -69,10 +69,11 @@ def test_ci_forbids_skips(tmp_path):
         ("micromamba", "install_deploy_tools"),
         ("setup-node", "install_node"),
         ("setup-real-tools", "scripts/setup-real-tools"),
+        ("check-model", "scripts/check-model"),
         ("uv pip install", "install_extras"),
     ],
 )
-def test_a_failed_installation_fails_ci(tmp_path, failing, step):
+def test_a_failed_step_fails_ci(tmp_path, failing, step):
     done, calls = run_ci(tmp_path, failing)
     assert done.returncode == 1
     assert f"ci: FAILED: {step}" in done.stderr

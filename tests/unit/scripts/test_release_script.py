@@ -42,7 +42,8 @@ eval "$ACTION"
 def clone(tmp_path: Path) -> Path:
     files = {".gitignore": "/out/", "app.py": "x = 1", "docs/guide.md": PAGE, "pkg/data.md": PAGE}
     files |= {"docs/operations/install.md": PAGE, "docs/operations/deploy.md": PAGE}
-    files |= dict.fromkeys(("scripts/test", "scripts/mutate", "scripts/lib/test-newest"), STAND_IN)
+    for name in ("test", "mutate", "check-model", "lib/test-newest"):
+        files[f"scripts/{name}"] = STAND_IN
     for name in ("scripts/test-release", "scripts/lib/code_digest.py"):
         files[name] = (ROOT / name).read_text()
     for name, text in files.items():
@@ -146,6 +147,13 @@ def test_the_gate_upgrades_from_every_release(clone):
         assert f"test_an_upgrade_loses_nothing[{release}-rolling-" in selected
     for ending in ("raise", "rollback"):
         assert f"every_kind_survives_a_rolling_upgrade[{[*RELEASES][-1]}-{ending}]" in selected
+
+
+@pytest.mark.slow
+def test_the_gate_fails_with_the_model(clone):
+    done = shell(clone, "scripts/test-release --gate", '[ "${0##*/}" != check-model ]', check=False)
+    assert ["check-model", "--long"] in calls_in(done.stdout)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "test-release: FAILED in: model")
 
 
 @pytest.mark.slow
