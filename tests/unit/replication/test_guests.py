@@ -93,6 +93,23 @@ def test_a_member_that_has_moved_is_dialled_at_its_new_address():
     assert world.known["n2"] == "elsewhere:1"
 
 
+def test_the_list_of_a_deposed_leader_moves_no_other_member():
+    world = ReplicaWorld()
+    stale = (*members_of("n1", "n2"), Member("n3", "gone:1", "gone:2"))
+    world.deliver("n2", "members", 0, index=100, members=encode_members(stale), committed=False)
+    assert world.replica.known_peers.addresses["n3"] == "n3:1"
+
+
+def test_a_move_that_is_heard_under_a_leader_counts_once_that_leader_is_gone():
+    world = ReplicaWorld()
+    world.append("n3", 1)
+    moved = (*members_of("n1"), Member("n2", "elsewhere:1", "elsewhere:2"), *members_of("n3"))
+    world.deliver("n2", "members", 1, index=3, members=encode_members(moved), committed=False)
+    assert world.replica.known_peers.addresses["n2"] == "n2:1"
+    world.tick(1.0)
+    assert world.known["n2"] == "elsewhere:1"
+
+
 def test_a_leader_that_lacks_an_address_does_not_write_that_into_the_log():
     founders = (("n1", 1), ("n2", 2), ("n3", 3))
     own = JoinState(1, Standing.VOTES, founders)

@@ -86,7 +86,7 @@ def test_nobody_chooses_with_one_who_has_chosen_others_or_has_data() -> None:
 def test_nobody_chooses_twice() -> None:
     decision = judge(CHOSEN, n2=fresh(22), n3=fresh(3, founders=ALL))
     assert isinstance(decision, Wait)
-    assert "being bootstrapped" in decision.why
+    assert "put it back" in decision.why
 
 
 def test_a_node_follows_in_the_term_of_the_leader_that_admits_it() -> None:

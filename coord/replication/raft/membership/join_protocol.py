@@ -234,5 +234,5 @@ class JoinProtocol:
                 self._learn_founders(facts)
         elif message["nonce"] == self._nonce:
             self._answers[peer_id] = facts
-            self._known.hear(membership)
+            self._known.hear(peer_id, membership)
             self.advance()

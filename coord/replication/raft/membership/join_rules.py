@@ -221,8 +221,9 @@ def _found(
     if seen == own.founders:
         return Wait("waiting for the other members to agree on the founding members")
     return Wait(
-        "a data directory was lost while the cluster was being bootstrapped; the cluster has no "
-        "data yet, so stop all nodes, move all their data directories away, and restart them"
+        "a data directory was lost while or after the cluster was bootstrapped; put it back if you "
+        "have it, or else stop all nodes, move all their data directories away, and restart them "
+        "as an empty cluster"
     )
 
 

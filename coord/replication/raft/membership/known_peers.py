@@ -6,9 +6,9 @@ committed, it talks to the members of the last committed membership as well. For
 also talks to a member that has just been removed, so that the member can be told.
 
 A node without a leader may have missed any number of changes, and log indexes cannot tell whose
-list is later, because an entry may be from a leader that lost. So it also talks to *guests*: nodes
-that call it, and that it does not know, or knows at another address. Once it has a leader, it drops
-all other guests, so a removed node cannot disturb a working cluster.
+list is later, because an entry may be from a leader that lost. So it also talks to *guests*,
+unknown nodes that call it, and it believes what each peer says about its own address. Once it has a
+leader, that holds for the leader alone, so a removed node cannot disturb a working cluster.
 
 This concerns connections only: none of these nodes counts for a majority because of it.
 """
@@ -32,15 +32,18 @@ class KnownPeers:
         self._context = context
         self._told: Membership | None = None  # the latest membership that another node named
         self._departed: dict[str, tuple[str, float]] = {}  # address, and when to forget it
+        self._claimed: dict[str, str] = {}  # the address of a peer in that peer's own log
         self.guests: dict[str, str] = {}
         self.addresses: dict[str, str] = self._all_addresses()
 
-    def hear(self, told: Membership) -> None:
+    def hear(self, peer_id: str, told: Membership) -> None:
         """Note the membership that a peer named."""
+        if told.index > 0 and (sender := told.find(peer_id)) is not None:
+            self._claimed[peer_id] = sender.peer_address
         latest = self._context.electorate.membership.index
         if told.index > max(latest, -1 if self._told is None else self._told.index):
             self._told = told
-            self.update()
+        self.update()
 
     def called(self, peer_id: str, address: str) -> None:
         """Take a node as a guest, unless this one has a leader.
@@ -56,8 +59,7 @@ class KnownPeers:
 
     def role_changed(self, leader_id: str | None, *, stopped_leading: bool) -> None:
         """See `RoleListener.role_changed`."""
-        if self.guests:
-            self.update()
+        self.update()
 
     def removed(self, member: Member) -> None:
         """Keep talking to a removed member for a while."""
@@ -78,6 +80,7 @@ class KnownPeers:
         addresses = self._all_addresses()
         if addresses != self.addresses:
             self.addresses = addresses
+            self._claimed = {peer: at for peer, at in self._claimed.items() if peer in addresses}
             self._context.ports.peers_changed(dict(addresses))
 
     def _leader_id(self) -> str | None:
@@ -90,14 +93,18 @@ class KnownPeers:
         context = self._context
         present = context.electorate.membership
         sources = [context.log.memberships.at(context.engine.commit_index), present]
+        if self._told is not None and self._told.index > present.index:
+            sources.insert(0, self._told)
         if not context.own_join.votes:
             sources.insert(0, context.seeds)
-        if self._told is not None and self._told.index > present.index:
-            sources.append(self._told)
         found = {peer: address for peer, (address, _) in self._departed.items()}
         for source in sources:
             found.update((m.node_id, m.peer_address) for m in source.members if m.peer_address)
         found.update((peer, address) for peer, address in self.guests.items() if address)
+        leader_id = self._leader_id()
+        for peer, address in self._claimed.items():
+            if peer in found and leader_id in (None, peer):
+                found[peer] = address
         return {
             peer: address for peer, address in found.items() if peer != context.self_id and address
         }

@@ -118,18 +118,11 @@ class Reconfiguration:
         The removal may also be in its own log, but that entry may be older than a later one that
         added the node again."""
         told = Membership(message["index"], decode_members(message["members"]))
-        sender = told.find(peer_id) if told.index > 0 else None
-        if sender is not None and sender.peer_address != self._known.addresses.get(peer_id):
-            self._known.called(peer_id, sender.peer_address)  # it was removed and added again
-        if told.index <= self._electorate.membership.index:
-            return
-        if (
-            message["committed"]
-            and self._context.own_join.votes
-            and told.find(self._self_id) is None
-        ):
+        is_later = told.index > self._electorate.membership.index
+        is_out = message["committed"] and told.find(self._self_id) is None
+        if is_later and is_out and self._context.own_join.votes:
             self._removed_by = told
-        self._known.hear(told)
+        self._known.hear(peer_id, told)
 
     def _check_removed(self) -> None:
         if self._removed_by is not None:

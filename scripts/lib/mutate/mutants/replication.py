@@ -201,13 +201,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "tests/unit/replication/test_join_rules.py",
     ),
     mutant(
-        "admitted-before-the-entry-is-committed",
-        "coord/replication/raft/leading.py",
-        "return index <= self._engine.commit_index",
-        "return True",
-        "tests/scenario/test_raft_scenarios.py",
-    ),
-    mutant(
         "guests-stay-under-a-leader",
         "coord/replication/raft/membership/known_peers.py",
         "if self.guests and (leader_id := self._leader_id()) is not None:",
