@@ -538,13 +538,12 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
         """Apply a slice of the committed entries.
 
-        A leader counts its own copy only up to what it has synced. The commit index that the
-        library computed is therefore held back to the synced index. This also applies if the node
-        gave up leadership later in the same tick."""
+        The library counts a leader's copy before it is synced, so the commit index that it computed
+        is corrected first. This also applies if the node gave up leadership later in the same
+        tick."""
         led, self._led = self._led, False
         if led or self.role is Role.LEADER:
-            durable = min(self.commit_index, self._log.synced_index)
-            self.commit_index = max(self._commit_floor, durable)
+            self.commit_index = max(self._commit_floor, self._durably_committed())
         self._commit_floor = commit_index = self.commit_index
         end = self._end_of_slice(commit_index)
         try:
@@ -556,6 +555,14 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         finally:
             self.commit_index = commit_index
         return False  # with `appendEntriesUseBatch`, applying never calls for a send
+
+    def _durably_committed(self) -> int:
+        """Return the part of the library's commit index that a crash of this leader cannot undo.
+
+        An entry of an earlier term can be overwritten until a majority has synced an entry of this
+        term (Raft section 5.4.2). A sole voter has no rival that could overwrite it."""
+        index = min(self.commit_index, self._log.synced_index)
+        return index if index >= self.own_term_index or not self._SyncObj__otherNodes else 0
 
     def _end_of_slice(self, commit_index: int) -> int:
         """Return where the present slice ends: after at least one entry, and a few ms of work."""

@@ -91,8 +91,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "leader-counts-its-unsynced-copy",
         "coord/replication/engine/pysyncobj.py",
-        "durable = min(self.commit_index, self._log.synced_index)",
-        "durable = self.commit_index",
+        "index = min(self.commit_index, self._log.synced_index)",
+        "index = self.commit_index",
         _COMMIT,
     ),
     mutant(
