@@ -76,8 +76,9 @@ class StoppedNode:
     @property
     def is_complete(self) -> bool:
         """True if the state certainly has every acknowledged write: this was the only voter, and no
-        entry was dropped. The directory does not show whether a dropped entry was acknowledged."""
-        return self.voters == (self.node_id,) and not self.dropped_entries
+        entry was dropped. The directory does not show whether a dropped entry was acknowledged. A
+        node that was still copying the log may lack the entries that added other voters."""
+        return self.was_voting and self.voters == (self.node_id,) and not self.dropped_entries
 
     def read_values(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the stored form of each value, or None for one that is missing or damaged."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from coord.node.node import CannotStartError
 from coord.node.recovery.errors import RecoveryError
 from coord.node.recovery.stopped import open_stopped
+from coord.storage.wal import OsFileSystem, Standing, VoteFile
 from tests.support.disk_nodes import DiskNodes, files_in
 from tests.support.waiting import eventually
 
@@ -57,3 +59,16 @@ def test_other_paths_are_refused(tmp_path: Path, name: str) -> None:
     with pytest.raises(RecoveryError, match=r"not a (data )?directory|Not a directory"):
         open_stopped(tmp_path / name).__enter__()
     assert [path.name for path in tmp_path.iterdir()] == ["file"]
+
+
+async def test_a_node_that_was_still_copying_the_log_is_not_complete(tmp_path: Path) -> None:
+    """A rebuilt first node copies the entries from when it was the only voter before later ones."""
+    async with DiskNodes(tmp_path) as nodes:
+        await nodes.serving()
+    file = VoteFile(OsFileSystem(), str(nodes.data() / "vote"))
+    vote = file.load()
+    assert vote is not None
+    file.store(replace(vote, join_state=replace(vote.join_state, standing=Standing.FOLLOWS)))
+    with open_stopped(nodes.data()) as stopped:
+        assert stopped.voters == ("n1",)
+        assert not stopped.is_complete
