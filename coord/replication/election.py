@@ -49,11 +49,14 @@ class Election:
         self._wanted_term: int | None = None
         self._supporters: set[str] = set()
         self._gave_way_to: set[tuple[str, int]] = set()  # peers and terms, since a leader was heard
+        self._cause = "this node has heard no leader since it started"  # "": the leader is silent
+        self.stood_because = ""  # the reason for this node's latest election
 
     def heard_leader(self, now: float) -> None:
         """Restart the election timeout: a valid append of the current leader has arrived."""
         self._heard_at = now
         self._promised_until = now + self._times.promise_s
+        self._cause = ""
         self._rounds = 0
         self._wanted_term = None
         self._gave_way_to.clear()
@@ -62,11 +65,20 @@ class Election:
     def voted(self, now: float) -> None:
         """Restart the election timeout after this node gave its vote away, so that the candidate
         has time to win."""
+        self._restart(now, "the candidate that this node voted for did not take over")
+
+    def stepped_down(self, now: float) -> None:
+        """Restart the election timeout after this node stopped leading."""
+        self._restart(now, "this node stepped down and has heard no leader since")
+
+    def _restart(self, now: float, cause: str) -> None:
+        self._cause = cause
         self._wanted_term = None
         self._deadline = now + self._random(self._times.min_s, self._times.max_s)
 
     def lost_leader(self, now: float) -> None:
         """Shorten the wait: as far as this node can see, the leader is certainly gone."""
+        self._cause = self._cause or "the connection to the leader broke"
         self._heard_at = -math.inf
         fast = max(now, self._promised_until) + self._random(
             self._times.fast_min_s, self._times.fast_max_s
@@ -87,6 +99,10 @@ class Election:
         """Return the time since a leader was heard; infinity if none is known."""
         return now - self._heard_at
 
+    def cause(self, now: float) -> str:
+        """Return why this node has no leader, for the log."""
+        return self._cause or f"no message from the leader for {self.silence_s(now) * 1000:.0f} ms"
+
     def expired(self, now: float) -> bool:
         return now >= self._deadline
 
@@ -97,8 +113,10 @@ class Election:
         self._rounds += 1
         self._deadline = now + self._round()
 
-    def begin_election(self, now: float) -> None:
+    def begin_election(self, now: float, why: str) -> None:
         """Note that the real election has begun. If it has no outcome, the node tries again."""
+        self.stood_because = why
+        self._cause = "this node's previous election had no winner"
         self._wanted_term = None
         self._deadline = now + self._round()
 

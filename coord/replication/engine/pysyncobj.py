@@ -242,7 +242,8 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     """The engine of one Raft node. It is synchronous and does no I/O. An exception out of any
     method is fatal.
 
-    `role` and the attributes in `_SHARED` are for reading only."""
+    `role` and the attributes in `_SHARED` are for reading only. So is `term_source`, the peer from
+    which this node learned the present term, or "" if there is none."""
 
     __slots__ = tuple(_SHARED.values())
 
@@ -266,6 +267,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         self._settings = settings
         self._commit_floor = log.getRaftCommitIndex()
         self.role = Role.FOLLOWER
+        self.term_source = ""
         self._node = _NodesById()
         self._unsent: dict[str, int] = {}
         self._led = False  # whether this node led when this tick began
@@ -330,6 +332,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def start_election(self) -> None:
         """Become a candidate in the next term, and ask for votes."""
+        self.term_source = ""
         self._SyncObj__raftElectionDeadline = -math.inf
         self.tick()
         self._SyncObj__raftElectionDeadline = math.inf
@@ -338,7 +341,10 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         """Process a message that has passed the filter."""
         self._enter()
         self._log.committed_index = self.commit_index
+        term = self.term
         self._SyncObj__onMessageReceived(self._node[peer_id], message)
+        if self.term != term:
+            self.term_source = peer_id
 
     def set_others(self, voters: Sequence[str], learners: Sequence[str]) -> None:
         """Set the other voters, whose votes and acknowledgements count, and the learners, which are
@@ -407,9 +413,10 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def disconnected(self, peer_id: str) -> None:
         self._SyncObj__onNodeDisconnected(self._node[peer_id])
 
-    def observe_term(self, term: int) -> None:
+    def observe_term(self, term: int, peer_id: str = "") -> None:
         """Adopt a later term, in which no leader is known yet (Raft section 5.1)."""
         if term > self.term:
+            self.term_source = peer_id
             self._enter()
             self._SyncObj__setCurrentTerm(term, None)
             self._SyncObj__setState(0)

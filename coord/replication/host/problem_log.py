@@ -1,4 +1,5 @@
-"""The log lines about problems of a node and of the other members, once for each change."""
+"""The log lines about elections, and about problems of a node and of the other members, once for
+each change."""
 
 from __future__ import annotations
 
@@ -6,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from coord.common.ratelimit import LogLimiter
+from coord.replication.port import Role
 from coord.replication.raft.replica import Replica
 
 JOIN_PATIENCE_S = 1.0  # joining takes no longer if all members are up
@@ -29,6 +31,21 @@ class ProblemLog:
         self._value_problem = ""  # as logged last
         self._faults: Mapping[str, str] = {}  # as logged last
         self._is_unreachable = self._clock_is_wrong = False  # as logged last
+        self._stood_term = self._led_term = 0  # the latest candidacy; the term while it leads
+
+    def role_changed(self, replica: Replica) -> None:
+        """Report why this node stepped down or stands for election. To be called at every change
+        of role or term, because an election or a shutdown can be over before the next tick."""
+        role, term = replica.engine.role, replica.engine.term
+        led_term, self._led_term = self._led_term, term if role is Role.LEADER else 0
+        if led_term not in (0, self._led_term):
+            why = replica.leading.stepped_down_because
+            self._limiter.log(self._log.info, "leader_stepped_down", term=led_term, why=why)
+        if role is not Role.FOLLOWER and term != self._stood_term and replica.electorate.peers:
+            why = replica.context.election.stood_because
+            self._limiter.log(self._log.info, "election_started", term=term, why=why)
+        if role is not Role.FOLLOWER:
+            self._stood_term = term
 
     def look_at(self, replica: Replica) -> None:
         """Report new problems. To be called at every tick."""

@@ -76,12 +76,12 @@ class PySyncObjReplicator:
         self._clock = ResponsiveClock(clock, longest_tick_s)
         self._log = log.bind(node_id=config.self_id)
         self._limiter = LogLimiter(clock, burst=20, interval_s=2.0)
-        problems = ProblemLog(self._log, self._limiter, clock)
+        self._problems = ProblemLog(self._log, self._limiter, clock)
         self._levels = Levels(config.replica.highest_level)
         self._run_id = secrets.token_hex(8)
         self._callers = Callers()
         self._driver = ReplicaDriver(
-            self._clock, config.tick_s, self._callers, problems, self.fail, self._log
+            self._clock, config.tick_s, self._callers, self._problems, self.fail, self._log
         )
         self._storage: OpenStorage | None = None
         self._log_storage: LogStorage | None = None
@@ -384,6 +384,8 @@ class PySyncObjReplicator:
         return self._links.transport.listen_port
 
     def _tell_role(self) -> None:
+        if self._driver.replica is not None:
+            self._problems.role_changed(self._driver.replica)
         status = self.status()
         for callback in self._role_callbacks:
             callback(status)

@@ -55,7 +55,7 @@ class Answers:
         then counts as alive."""
         engine = self._engine
         if message["term"] > engine.term:
-            engine.observe_term(message["term"])
+            engine.observe_term(message["term"], peer_id)
         if engine.role is not Role.LEADER or message["term"] != engine.term:
             return None
         if peer_id not in self._electorate.peers:

@@ -116,7 +116,7 @@ class Following:
         self._snapshots.receive(peer_id, message)
 
     def _on_stale(self, peer_id: str, message: Message) -> None:
-        self._engine.observe_term(message["term"])
+        self._engine.observe_term(message["term"], peer_id)
 
     def _on_check(self, peer_id: str, message: Message) -> None:
         self._state_check.named(message["index"], self._engine.applied_index)

@@ -21,6 +21,7 @@ class _Pending:
     target: str
     deadline: float
     done: TransferDone
+    why: str
     told: bool = False
 
 
@@ -41,7 +42,15 @@ class LeadershipTransfer:
     def under_way(self) -> bool:
         return self._pending is not None
 
-    def begin(self, target: str | None, able: Collection[str], done: TransferDone) -> str:
+    @property
+    def description(self) -> str:
+        """The transfer whose target was told to take over, for the log, or "" if there is none."""
+        pending = self._pending
+        if pending is None or not pending.told:
+            return ""
+        return f"this node handed over to {pending.target} {pending.why}"
+
+    def begin(self, target: str | None, able: Collection[str], done: TransferDone, why: str) -> str:
         """Begin a transfer. Return the id of the target, which is a voter among `able`.
 
         Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
@@ -57,7 +66,7 @@ class LeadershipTransfer:
             raise ReplicationError(
                 f"cannot transfer leadership to {target or 'any node'} right now"
             )
-        self._pending = _Pending(chosen, self._now() + self._bound_s, done)
+        self._pending = _Pending(chosen, self._now() + self._bound_s, done, why)
         self.advance()
         return chosen
 

@@ -29,7 +29,9 @@ from coord.replication.raft.succession import Succession
 
 
 class Leading:
-    """The leader role of a replica. On a node that does not lead, requests raise NotLeaderError."""
+    """The leader role of a replica. On a node that does not lead, requests raise NotLeaderError.
+
+    `stepped_down_because` is the reason why this node last stopped leading."""
 
     def __init__(
         self,
@@ -64,6 +66,7 @@ class Leading:
             staleness,
         )
         self.handlers = self._answers.handlers
+        self.stepped_down_because = ""
 
     # Requests of callers
 
@@ -102,7 +105,8 @@ class Leading:
 
         Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
         way."""
-        return self._transfer.begin(target, self._able_to_lead(), done)
+        why = "on request (a transfer, its removal or its shutdown)"
+        return self._transfer.begin(target, self._able_to_lead(), done, why)
 
     def admits(self, peer_id: str, nonce: int) -> bool:
         """Return whether a member without data may follow this node (see `join_rules`).
@@ -216,12 +220,21 @@ class Leading:
     def role_changed(self, leader_id: str | None, *, stopped_leading: bool) -> None:
         """See `RoleListener.role_changed`."""
         if stopped_leading:
-            self._context.election.voted(self._context.now())
+            self.stepped_down_because = self._transfer.description or self._why_deposed()
+            self._context.election.stepped_down(self._context.now())
             self.reads.fail_all()
             self.proposals.clear()
             self._succession.stopped_leading()
             self._account.stop_leading()
         self._transfer.leader_is(leader_id)
+
+    def _why_deposed(self) -> str:
+        if source := self._engine.term_source:
+            return f"{source} is in the later term {self._engine.term}"
+        limit_s = self._context.settings.election.max_s
+        heard_at, since = self._account.current().heard_at, self._context.now() - limit_s
+        silent = [p for p in self._electorate.voting_peers if heard_at.get(p, since) <= since]
+        return f"no majority responded for {limit_s * 1000:.0f} ms (silent: {', '.join(silent)})"
 
     def _hand_over_if_unfit(self, now: float) -> None:
         """Transfer leadership if another node would serve better."""
@@ -230,8 +243,10 @@ class Leading:
         successor = self._succession.choose(now, self._able_to_lead())
         is_full = self._context.write_block_reason is not None
         if successor is not None or (is_full and self._transfer.others_keep_more()):
+            condition = self._context.health.reported.name.lower().replace("_", " ")
+            why = "because its disk is full" if is_full else f"because it is {condition}"
             with contextlib.suppress(ReplicationError):  # no node can take over
-                self.transfer(successor, _ignore)
+                self._transfer.begin(successor, self._able_to_lead(), _ignore, why)
 
 
 def _ignore(leader_id: str | None) -> None:

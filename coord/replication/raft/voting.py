@@ -31,6 +31,7 @@ class Voting:
         self._led_at = self._now()
         self._waits = False  # the own disk is full or stalled, so the other nodes may try first
         self._forced = False
+        self._asks_because = ""  # the reason for the present pre-vote
         self._voters: set[str] = set()  # nodes that voted for this one in its present candidacy
         self._voted = False
         self.handlers: dict[str, Callable[[str, Message], None]] = {
@@ -53,7 +54,7 @@ class Voting:
         is_stalled = self._context.health.faults.get("log") is DiskFault.STALLED
         self._waits = is_stalled or (disk_is_full and now < self._led_at + YIELD_S)
         if self._may_ask() and self._election.expired(now):
-            self._ask_for_support(now)
+            self._ask_for_support(now, self._election.cause(now))
 
     def _may_ask(self) -> bool:
         leads = self._engine.role is Role.LEADER
@@ -85,12 +86,13 @@ class Voting:
         self._voted = True
         self._outbox.promise_vote(peer_id, self._outbox.make("vote"))
 
-    def _ask_for_support(self, now: float) -> None:
+    def _ask_for_support(self, now: float, why: str) -> None:
+        self._asks_because = why
         wanted = self._engine.term + 1
         self._engine.forget_leader()
         self._election.begin_round(now, wanted)
         if self._electorate.quorum == 1:
-            self._stand(now, forced=False)
+            self._stand(now, why, forced=False)
             return
         log = self._log
         request = self._outbox.make(
@@ -104,8 +106,8 @@ class Voting:
         for peer_id in self._electorate.voting_peers:
             self._outbox.transmit(peer_id, dict(request))
 
-    def _stand(self, now: float, *, forced: bool) -> None:
-        self._election.begin_election(now)
+    def _stand(self, now: float, why: str, *, forced: bool) -> None:
+        self._election.begin_election(now, why)
         self._forced = forced
         self._voters.clear()
         try:
@@ -139,22 +141,23 @@ class Voting:
         reply = self._outbox.make("pre_vote_reply", wanted=wanted, granted=granted)
         self._outbox.transmit(peer_id, reply)
         if is_better and wanted == self._engine.term + 1:
-            self._step_in(now, wanted)
+            self._step_in(now, wanted, peer_id)
 
-    def _step_in(self, now: float, wanted: int) -> None:
+    def _step_in(self, now: float, wanted: int, peer_id: str) -> None:
         """Begin a pre-vote in place of a candidate that is less fit, or whose log is behind."""
         fresh = self._election.leader_is_fresh(now)
         if self._may_ask() and not fresh and self._election.is_open(wanted):
-            self._ask_for_support(now)
+            instead = f"this node runs in place of {peer_id}, which has an older log or is less fit"
+            self._ask_for_support(now, f"{self._election.cause(now)}; {instead}")
 
     def _on_pre_vote_reply(self, peer_id: str, message: Message) -> None:
         if message["term"] > self._engine.term:
-            self._engine.observe_term(message["term"])
+            self._engine.observe_term(message["term"], peer_id)
         elif message["granted"] and self._engine.role is not Role.LEADER:
             supporters = self._election.supported(peer_id, message["wanted"])
             enough = self._electorate.votes and self._electorate.is_majority(supporters)
             if enough and message["wanted"] == self._engine.term + 1:
-                self._stand(self._now(), forced=False)
+                self._stand(self._now(), self._asks_because, forced=False)
 
     def _on_vote_request(self, peer_id: str, message: Message) -> None:
         """Answer a vote request (Raft section 5.2).
@@ -184,7 +187,7 @@ class Voting:
     def _on_vote(self, peer_id: str, message: Message) -> None:
         """Count a vote: each voter once a term, and no other nodes."""
         if message["term"] > self._engine.term:
-            self._engine.observe_term(message["term"])
+            self._engine.observe_term(message["term"], peer_id)
         elif peer_id not in self._electorate.voting_peers:
             return
         elif message["term"] == self._engine.term and peer_id not in self._voters:
@@ -197,4 +200,4 @@ class Voting:
         leader of the present term may ask for this."""
         current = message["term"] == self._engine.term and self._engine.leader_id == peer_id
         if current and self._electorate.votes and self._engine.role is Role.FOLLOWER:
-            self._stand(self._now(), forced=True)
+            self._stand(self._now(), f"{peer_id} handed over leadership", forced=True)
