@@ -202,6 +202,7 @@ nav:
           - internals/tables.md
           - internals/lifecycle.md
           - internals/replication.md
+          - internals/raft-safety.md
           - internals/pysyncobj-defects.md
           - internals/membership.md
           - internals/model.md

@@ -88,3 +88,16 @@ async def test_an_entry_from_before_the_wait_does_not_replace_the_barrier(
     assert await end_of(client, task) is TaskState.CANCELLED
     assert len(barriers) == 1
     await cancelling
+
+
+@on_virtual_time
+async def test_the_first_claim_of_each_term_needs_a_barrier(node, client, barriers):
+    """The new leader may not have applied the reply to an earlier copy of that claim yet."""
+    for _ in range(2):
+        await asyncio.sleep(1)  # a new leader uses a barrier of its own
+        barriers.clear()
+        async with client.tasks.work(["q"], slots=1):
+            await asyncio.sleep(1)
+            assert barriers == [node.replicator.status().term]
+        node.replicator.set_role(Role.FOLLOWER)
+        node.replicator.set_role(Role.LEADER)

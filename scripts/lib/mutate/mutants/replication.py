@@ -15,6 +15,7 @@ _MEMBERSHIP: Final = "tests/unit/replication/test_engine_membership.py"
 _STALENESS: Final = "tests/unit/replication/test_staleness.py"
 _LEASE: Final = "tests/unit/replication/test_leader_lease.py"
 _RESTART: Final = "tests/unit/replication/test_engine_restart.py"
+_SAFETY: Final = "tests/unit/replication/test_safety_rules.py"
 _SNAPSHOT_FAILS: Final = "tests/unit/replication/test_snapshot_failures.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -94,6 +95,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "index = min(self.commit_index, self._log.synced_index)",
         "index = self.commit_index",
         _COMMIT,
+    ),
+    mutant(
+        "earlier-entry-committed-with-an-unsynced-no-op",
+        "coord/replication/engine/pysyncobj.py",
+        "index >= self.own_term_index or not self._SyncObj__otherNodes",
+        "True",
+        "tests/scenario/test_raft_scenarios.py",
+    ),
+    mutant(
+        "snapshot-discards-acknowledged-entries",
+        "coord/replication/raft/snapshots/exchange.py",
+        "if self._log.term_at(meta.index) != meta.term:",
+        "if True:",
+        _SAFETY,
     ),
     mutant(
         "follower-commits-what-it-did-not-verify",

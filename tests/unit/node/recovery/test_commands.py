@@ -28,7 +28,7 @@ from coord.node.recovery.errors import RecoveryError
 from coord.node.recovery.recover import finish_interrupted, recover
 from coord.node.recovery.stopped import open_stopped
 from coord.storage.backup.encryption import create_key
-from coord.storage.wal import AppendFile, DataDirectory, DataDirectoryError, OsFileSystem
+from coord.storage.wal import AppendFile, DataDirectory, DataDirectoryError, OsFileSystem, VoteFile
 from tests.support.backup_files import chunks_of, write_backup
 from tests.support.coord_command import coord_here
 from tests.support.core_machine import new_machine
@@ -280,6 +280,17 @@ def test_an_interrupted_recovery_has_the_old_files_or_is_completed(world: World)
         assert done is not None
         assert files_in(done.previous_files) == before
         assert files_in(path) == files_in(world.data)
+
+
+def test_each_recovery_starts_a_new_epoch(world: World) -> None:
+    restore_file(world.backup(), None, world.target)
+    epochs = set()
+    for _ in range(2):
+        assert world.coord("recover", "--yes").returncode == 0
+        vote = VoteFile(OsFileSystem(), str(world.data / "vote")).load()
+        assert vote is not None
+        epochs.add(vote.join_state.epoch)
+    assert len(epochs - {""}) == 2
 
 
 def test_recover_says_what_may_be_lost_and_asks(
