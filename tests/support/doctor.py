@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import json
 from typing import Any
+from unittest.mock import patch
 
 import typer
 
@@ -17,9 +17,11 @@ from coord.cli.remote import Remote
 
 async def report_of(endpoints: str | None, **options: Any) -> Any:
     """Return the output of `coord doctor -o json`."""
-    with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.suppress(typer.Exit):
-        await doctor(Remote(Common(endpoints, Format.JSON, **options)))
-    return json.loads(out.getvalue())
+    cli = Remote(Common(endpoints, Format.JSON, **options))
+    # Nodes in this process log to the standard output too.
+    with patch.object(cli.out, "json") as printing, contextlib.suppress(typer.Exit):
+        await doctor(cli)
+    return json.loads(json.dumps(printing.call_args.args[0]))
 
 
 async def findings_of(endpoints: str | None, **options: Any) -> list[str]:

@@ -27,6 +27,7 @@ from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
 from coord.client import Client
 from coord.client.auth_types import TokenInfo
+from coord.client.diagnosis.split_brain import compare_histories
 from coord.client.diagnosis.unserved import unserved_runs
 from coord.client.owned.unowned import unowned_data
 from coord.client.tasks.stalled import runs_with_stalled_cleanups
@@ -40,6 +41,8 @@ from coord.client.transport.errors import (
 from coord.common.terminal.text import counted
 
 T = TypeVar("T")
+
+_NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
 _NOT_READER: Final = Missing("permission denied", "Run this as a user with the role `reader`.")
@@ -56,17 +59,17 @@ async def doctor(
         bool,
         typer.Option(
             "--strict",
-            help="Also exit with 1 on warnings and skipped checks. The token check is exempt if "
-            "you lack permission to list tokens.",
+            help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
+            "split brain are exempt if you lack permission to run them.",
         ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
-    Checks quorum, alarms, disks, clocks, network delay, the leader's load, versions, certificates,
-    tokens, quotas, backups, schedules, cleanups, pinned runs, the hold after a restore, and data
-    that no declaration owns. Works without a leader. Exits with 1 if it finds a problem, and with 3
-    if no node responds."""
+    Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
+    certificates, tokens, quotas, backups, schedules, cleanups, pinned runs, the hold after a
+    restore, and data that no declaration owns. Works without a leader. Exits with 1 if it finds a
+    problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -74,9 +77,13 @@ async def doctor(
         raise cli.no_node_error(error) from error
     findings = examine(evidence)
     tolerated = {Status.OK} if strict else {Status.OK, Status.WARNING, Status.SKIPPED}
-    # The role `reader` suffices for --strict, although it may not list tokens.
-    exempt = "tokens" if evidence.tokens is _NOT_ADMIN else None
-    passed = all(one.status in tolerated or one.check == exempt for one in findings)
+    # The role `reader` suffices for --strict, although it may not list tokens. A node that is
+    # being rebuilt knows no users yet, so its refusal to be compared is not a fault either.
+    exempt = {"split-brain", *(["tokens"] if evidence.tokens is _NOT_ADMIN else [])}
+    passed = all(
+        one.status in tolerated or (one.status is Status.SKIPPED and one.check in exempt)
+        for one in findings
+    )
     if cli.out.is_json:
         cli.out.json(
             {
@@ -95,6 +102,12 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
     status = await with_true_versions(client, await client.cluster.status())
     credentials = cli.origin.read()
     diagnosing = asyncio.ensure_future(_or_missing(client.cluster.diagnose()))
+    addresses = [one.strip() for one in cli.endpoints.split(",")]
+    addresses += [one.address for one in status.members]
+    timeout_ms = cli.timeout_ms if cli.timeout_is_given else _NODE_TIMEOUT_MS
+    comparing = asyncio.ensure_future(
+        compare_histories(client, status.cluster_id, addresses, timeout_ms / 1_000)
+    )
     evidence = Evidence(status, int(time.time() * 1000), _expiry_ms(credentials.certificate))
     if evidence.has_leader:
         evidence.level, evidence.queues, evidence.namespace = await asyncio.gather(
@@ -114,7 +127,7 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
-    evidence.nodes = await diagnosing
+    evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 
 

@@ -7,7 +7,7 @@ import math
 import shlex
 import statistics
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -20,6 +20,7 @@ from coord.client.cluster_types import (
     NamespaceQuota,
     NodeDiagnosis,
 )
+from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.schedules.types import Schedule
 from coord.client.types import QueueInfo, RetentionPolicy
@@ -54,6 +55,10 @@ _REPLACE_SECURED: Final = (
     "`coord member remove {node}`. Then add a node: run `coord token create --node NEW`, start it "
     "on its host with `coord serve --join TOKEN --data-dir DIR`, and run `coord member promote "
     "NEW`. If the cluster accepts no join tokens, add it with `coord init --add` instead."
+)
+_DENIED_COMPARISON_ADVICE: Final = (
+    "Run this as an administrator. A node that rejects a valid token is being rebuilt, or has "
+    "founded a second cluster without your users."
 )
 
 _ALARM_ADVICE: Final = {
@@ -111,6 +116,7 @@ class Evidence:
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
+    comparison: Comparison = field(default_factory=Comparison)
 
     @property
     def reachable(self) -> list[MemberStatus]:
@@ -234,6 +240,32 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
     tolerated = counted((len(up) - 1) // 2, "failure")
     advice = "Add a third node: with two, losing either stops the cluster." if len(up) == 2 else ""
     yield Result(Status.OK, f"{status.leader} leads; {summary}; tolerates {tolerated}", advice)
+
+
+def _split_brain(evidence: Evidence) -> Iterator[Result]:
+    histories, unreachable, denied = evidence.comparison
+    if len(histories) > 1:
+        groups = [
+            ", ".join(f"{node} at {address}" for address, node in one.nodes.items())
+            + f" (revision {one.revision})"
+            for one in histories
+        ]
+        yield Result(
+            Status.WARNING,
+            f"these addresses answer for {len(histories)} different histories of cluster "
+            f"{evidence.status.cluster_id}: {'; '.join(groups)}",
+            "Clients see different data, depending on the node that they reach. Decide which "
+            "history to keep, and stop the nodes of the others. Move their data directories away, "
+            "and keep them: they have writes that the remaining history lacks. Then start the "
+            "nodes that are still members, with all current members in their `members` setting.",
+        )
+    if denied:
+        why = Missing(f"permission denied at {', '.join(denied)}", _DENIED_COMPARISON_ADVICE)
+        yield _skipped("split brain", why)
+        return
+    nodes = {node for one in histories for node in one.nodes.values()}
+    note = f"; no response at {', '.join(unreachable)}" if unreachable else ""
+    yield Result(Status.OK, f"{counted(len(nodes), 'node')} compared, no second history{note}")
 
 
 def _alarms(evidence: Evidence) -> Iterator[Result]:
@@ -708,6 +740,7 @@ def _releases(evidence: Evidence) -> Iterator[Result]:
 
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
+    "split-brain": _split_brain,
     "hold": _hold,
     "alarms": _alarms,
     "disk-sync": _disk_sync,

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from coord.cli.cluster import doctor
 from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
 from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
@@ -18,6 +20,7 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     ResourceUsage,
 )
+from coord.client.diagnosis.split_brain import Comparison, History
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
@@ -100,7 +103,14 @@ def schedule(next_in_days: float, **changes: Any) -> Any:
 
 DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
 PLAIN = (make_member(1, role="leader"),)
+SPLIT = Comparison((History({"b:1": "n2", "c:1": "n3"}, 90), History({"a:1": "n1"}, 2)))
 FAULTS = [
+    (
+        "split-brain",
+        WARNING,
+        "n2 at b:1, n3 at c:1 (revision 90); n1 at a:1 (revision 2)",
+        evidence(comparison=SPLIT),
+    ),
     ("tokens", WARNING, "token k1 of user shop expires in 2 d", evidence(tokens=[token(2.9)])),
     ("tokens", WARNING, "has expired", evidence(tokens=[token(-0.1), token(20, "other")])),
     (
@@ -190,6 +200,7 @@ FAULTS = [
 ]
 HARMLESS = {
     "healthy": evidence(),
+    "an endpoint that is gone": evidence(comparison=Comparison(SPLIT.histories[:1], ("a:1",))),
     "a busy leader that keeps up": committing(1_000_000, 100),
     "a token with days to spare": evidence(tokens=[token(3.1)]),
     "a login": evidence(tokens=[token(1, kind="login")]),
@@ -275,6 +286,14 @@ def test_a_leader_without_a_commit_delay_is_not_reported_as_idle(given: Evidence
     assert "the leader n1 did not report it" in found.message
 
 
+@pytest.fixture(autouse=True)
+def comparing(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
+    """Replace the comparison of histories, which connects to each node."""
+    mock = AsyncMock(return_value=Comparison())
+    monkeypatch.setattr(doctor, "compare_histories", mock)
+    return mock
+
+
 def answering(cli: Cli, given: Evidence) -> None:
     members = [replace(one, certificate_expires_unix_ms=1 << 45) for one in given.status.members]
     cli.client.replies |= {
@@ -293,6 +312,18 @@ def answering(cli: Cli, given: Evidence) -> None:
         "auth.list_users": [],
         "auth.list_tokens": [],
     }
+
+
+def test_only_a_proven_split_brain_fails_strict(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], comparing: AsyncMock
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+    answering(cli, evidence())
+    comparing.return_value = Comparison(denied=("a:1",))
+    result = cli("doctor", "--strict")
+    assert (result.code, "not checked: permission denied at a:1" in result.out) == (0, True)
+    comparing.return_value = SPLIT._replace(denied=("d:1",))
+    assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
 
 
 def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
