@@ -53,8 +53,9 @@ def bands(record: RunRecord) -> list[tuple[float, float, str]]:
 def timeline(record: RunRecord, width: int = WIDTH) -> str:
     """Plot the faults by name, the state of every node and worker, and the times of successful
     writes."""
-    nodes = list(record.roles[0][1]) if record.roles else []
     workers = record.application.workers if record.application else {}
+    seen = dict.fromkeys(name for _, states in record.roles for name in states)
+    nodes = sorted(seen, key=lambda name: name in workers)  # nodes may join during the run
     plot = Plot(span_s(record), TOP + LANE * (len(nodes) + 2) + 40, width)
     plot.names("what happened, by time")
     plot.bands(bands(record))

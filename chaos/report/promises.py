@@ -37,6 +37,7 @@ PROMISES: Final = {
     "a spared majority goes on": "While a fault leaves a majority alone, writes are kept out for "
     "a bounded time only.",
     "faulty disks are noticed": "A node whose disk failed or was damaged stops and says why.",
+    "founders replaced": "Every member is replaced by a new node, despite kills and lost disks.",
     "no lease lost": "If half-open connections are the only fault, no agent loses a lease.",
     "available": "Writes succeed in the share of the time that was asked for.",
 }

@@ -19,6 +19,7 @@ from chaos.run.application import CommandResult
 from chaos.run.application_checks import application_checks
 from chaos.run.faults import Fault
 from chaos.run.runner import DeployedRecord, RunRecord
+from chaos.run.schedule import replaces_members
 from chaos.run.settle import WRITE_WITHIN_S
 from chaos.run.throughput import throughput_shares
 from chaos.testbed.commands import with_last_line
@@ -109,7 +110,7 @@ def judge(record: RunRecord, max_seconds: float = 60.0) -> Judgement:
 
 
 def _of_local(record: RunRecord) -> dict[str, CheckResult]:
-    return {
+    promises = {
         "write after heal": _in_time(record, _write_after_heal(record)),
         "equal states": _equal_states(record),
         "no call hung": _in_time(record, _no_call_hung(record)),
@@ -118,6 +119,9 @@ def _of_local(record: RunRecord) -> dict[str, CheckResult]:
         "no lease lost": _in_time(record, _no_lease_lost(record)),
         "faulty disks are noticed": _faulty_disks_noticed(record),
     }
+    if replaces_members(record.options.specs):
+        promises["founders replaced"] = _in_time(record, _founders_replaced(record))
+    return promises
 
 
 def _of_deployed(record: RunRecord, deployed: DeployedRecord) -> dict[str, CheckResult]:
@@ -301,6 +305,23 @@ def _faulty_disks_noticed(record: RunRecord) -> CheckResult:
     """
     lines = record.after.disk_complaints
     return CheckResult(not lines, lines)
+
+
+def _founders_replaced(record: RunRecord) -> CheckResult:
+    """Check that every replacement that began was completed. A run that ended before the first one
+    proves nothing."""
+    turnover = record.after.turnover
+    facts = {
+        "replaced": len(turnover.retired),
+        "kills": turnover.kills,
+        "lost_disks": turnover.lost_disks,
+    }
+    if turnover.complaint:
+        return CheckResult(False, (turnover.complaint,), facts)
+    if len(turnover.retired) < record.options.nodes:
+        line = "the run ended before members:replace began: raise --duration or --faults"
+        return CheckResult("unknown", (line,), facts)
+    return CheckResult(True, facts=facts)
 
 
 def _no_node_ended(record: RunRecord) -> CheckResult:

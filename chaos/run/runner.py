@@ -21,7 +21,7 @@ from chaos.histories.recorder import HungCall, Recorder
 from chaos.run.application import Application, ApplicationOptions, ApplicationRecord, CommandResult
 from chaos.run.faults import Fault, FaultDriver, FaultSource
 from chaos.run.probe import Probe
-from chaos.run.schedule import Spec, needs_of, plan, settings_for, steered
+from chaos.run.schedule import Spec, needs_of, plan, replaces_members, settings_for, steered
 from chaos.run.settle import CheckedAfter, read_final_state, settle
 from chaos.testbed.cluster import ClusterUnderTest, to_the_end
 from chaos.testbed.disk_image import DISK_IMAGES
@@ -142,6 +142,7 @@ class Run:
                 secure=self.options.secure,
                 disk_images=DISK_IMAGES in needs_of(self.options.specs),
                 base_port=self.options.base_port,
+                spare_hosts=self.options.nodes if replaces_members(self.options.specs) else 0,
             )
             self.cluster = cluster
             try:

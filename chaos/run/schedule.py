@@ -11,6 +11,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from chaos.nemeses import NEMESES
+from chaos.nemeses.members import Members
+from chaos.nemeses.replacement import REPLACE
 from coord.localcluster.launch import Setting
 
 FIRST_QUIET_S = (1.0, 2.0)
@@ -69,6 +71,11 @@ def not_injected(text: str, faults: Sequence[str]) -> list[str]:
 def steered(specs: Sequence[Spec]) -> bool:
     """Return whether a nemesis needs nodes whose disks and clocks the harness controls."""
     return any(NEMESES[name].steers for spec in specs for name, _ in spec.parts)
+
+
+def replaces_members(specs: Sequence[Spec]) -> bool:
+    """Return whether a nemesis replaces the members by new nodes, which need spare hosts."""
+    return any((Members.name, REPLACE) in spec.parts for spec in specs)
 
 
 def needs_of(specs: Sequence[Spec]) -> set[str]:

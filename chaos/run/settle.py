@@ -12,11 +12,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from chaos.histories.recorder import Recorder
 from chaos.stores.ports import StoreClient
-from chaos.testbed.cluster import ClusterUnderTest, UnexpectedEnd
+from chaos.testbed.cluster import ClusterUnderTest, Turnover, UnexpectedEnd
 from chaos.workloads.base import Connect, Surroundings, Workload
 from coord.client import Client, CoordError, NodeDigest
 
@@ -40,6 +40,7 @@ class CheckedAfter:
     unexpected_ends: tuple[UnexpectedEnd, ...]
     finished: bool
     disk_complaints: tuple[str, ...] = ()
+    turnover: Turnover = field(default_factory=Turnover)
 
 
 async def settle(
@@ -56,6 +57,7 @@ async def settle(
         tuple(cluster.unexpected_ends),
         write_ms is not None,
         tuple(cluster.hardware.complaints),
+        cluster.turnover,
     )
 
 

@@ -18,7 +18,7 @@ from typing import Any, Self, TypeVar
 from chaos.nemeses import NEMESES
 from chaos.nemeses.agents import AGENTS
 from chaos.nemeses.base import Nemesis
-from chaos.run.schedule import ScheduleError, parse_specs, settings_for, steered
+from chaos.run.schedule import ScheduleError, parse_specs, replaces_members, settings_for, steered
 from chaos.testbed.cluster import ClusterUnderTest
 from chaos.testbed.disk_image import DISK_IMAGES
 from coord.client.sync import Client
@@ -156,6 +156,8 @@ class TestCluster:
         specs = parse_specs(spec, LACKS)
         if len(specs) > 1:
             raise ScheduleError(f"one fault at a time, not {spec!r}; '+' puts several together")
+        if replaces_members(specs):
+            raise ScheduleError("members:replace needs spare hosts, which only `chaos run` has")
         made = []
         for name, variant in (part for one in specs for part in one.parts):
             kind = NEMESES[name]

@@ -14,7 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -65,14 +65,26 @@ class UnexpectedEnd:
     last_words: tuple[str, ...]
 
 
+@dataclass(slots=True)
+class Turnover:
+    """The replacement of members so far: the nodes that have left for good, the faults that were
+    injected meanwhile, and why a replacement failed, if one did."""
+
+    retired: list[str] = field(default_factory=list)
+    kills: int = 0
+    lost_disks: int = 0
+    complaint: str = ""
+
+
 class ClusterUnderTest:
     """A cluster of `nodes` local processes that store their data under `directory`.
 
     `settings` are extra settings for every node. With `steered`, the nodes run `chaos.nodes`
     instead of `coord serve`, so that the harness can control their disks and clocks. `network` is
     one of NETWORKS. `secure` enables TLS and access control. `disk_images` gives each node its own
-    file system, for `cut_power`. `base_port` fixes the ports of the proxy network. Call `up` first
-    and `down` last, and call all methods on the same event loop.
+    file system, for `cut_power`. `base_port` fixes the ports of the proxy network. `spare_hosts`
+    is the number of additional hosts, for `add_node`. Call `up` first and `down` last, and call all
+    methods on the same event loop.
     """
 
     def __init__(
@@ -87,10 +99,13 @@ class ClusterUnderTest:
         secure: bool = False,
         disk_images: bool = False,
         base_port: int = 0,
+        spare_hosts: int = 0,
     ) -> None:
         self.directory = directory
-        self.node_ids = [f"n{i + 1}" for i in range(nodes)]
-        self.network = NETWORKS[network](self.node_ids, seed, base_port)
+        hosts = [f"n{i + 1}" for i in range(nodes + spare_hosts)]
+        self.node_ids, self._vacant = hosts[:nodes], hosts[nodes:]
+        self.network = NETWORKS[network](hosts, seed, base_port)
+        self.turnover = Turnover()
         self.unexpected_ends: list[UnexpectedEnd] = []
         self.hardware = Hardware(
             directory,
@@ -107,7 +122,7 @@ class ClusterUnderTest:
         self.workers = Workers(directory, self.network)
         self._secured = SecuredCluster(directory) if secure else None
         self._access = OPEN
-        self._images = {n: DiskImage(directory / n) for n in self.node_ids if disk_images}
+        self._images = {n: DiskImage(directory / n) for n in hosts if disk_images}
 
     # Status
 
@@ -123,8 +138,9 @@ class ClusterUnderTest:
 
     @property
     def endpoints(self) -> str:
-        """The client addresses of the nodes, which are subject to network faults."""
-        return ",".join(self.address(node_id) for node_id in self.node_ids)
+        """The client addresses of all hosts, which are subject to network faults. They include
+        the spare hosts, so they remain valid when nodes are replaced."""
+        return ",".join(self.address(node_id) for node_id in self.network.node_ids)
 
     def address(self, node_id: str) -> str:
         """Return a node's client address."""
@@ -196,7 +212,7 @@ class ClusterUnderTest:
         for image in self._images.values():
             await _surely(image.create)
         if self._secured is not None:
-            self._secured.prepare(ClusterState(self._cluster_id, self.network.members()))
+            self._secured.prepare(self._layout())
             self._access = Access(self._secured.credentials_file)
             self.agents.credentials_file = self._secured.credentials_file
             self.workers.credentials_file = self._secured.credentials_file
@@ -271,7 +287,7 @@ class ClusterUnderTest:
     def keep_logs(self, directory: Path) -> None:
         """Copy the log of every node, worker and command to `directory`."""
         directory.mkdir(parents=True, exist_ok=True)
-        for node_id in self.node_ids:
+        for node_id in (*self.turnover.retired, *self.node_ids):
             if self.log_path(node_id).exists():
                 shutil.copyfile(self.log_path(node_id), directory / f"{node_id}.log")
         for log in self.directory.glob("*.log"):
@@ -280,29 +296,51 @@ class ClusterUnderTest:
     # Single nodes
 
     async def start(self, node_id: str) -> None:
-        """Start a node if it is down, without waiting for it to become ready."""
-        if self.state(node_id) is not ProcessState.DOWN:
+        """Start a node if it is down and not retired, without waiting for it to become ready. Its
+        configuration is written at its first start, and never changed."""
+        if self.state(node_id) is not ProcessState.DOWN or node_id in self.turnover.retired:
             return
-        folder = self.directory / node_id
-        folder.mkdir(parents=True, exist_ok=True)
-        own = self.network.listening(node_id)
-        config = launch.write_config(
-            folder,
-            ClusterState(self._cluster_id, self.network.members()),
-            own,
-            {
-                "listen": own.client_address,
-                "peer_listen": own.peer_address,
-                "data_dir": str(self.data_directory(node_id)),
-                **self._security_of(node_id, own.host),
-                **self._settings,
-            },
-        )
+        config = self.directory / node_id / "node.toml"
+        if not config.exists():
+            self._write_config(node_id)
         environment = launch.node_environment(os.environ)
         command = self.network.command(node_id, self.node_command(config))
         self._processes[node_id] = spawn_detached(command, self.log_path(node_id), environment)
         self._hold(self._processes[node_id])
         self._expected.add(node_id)
+
+    def add_node(self) -> str:
+        """Put a node with a new name on the host that has been vacant longest, and return the name.
+        Its configuration lists the current nodes. It is neither started nor made a member."""
+        node_id = f"n{len(self.turnover.retired) + len(self.node_ids) + 1}"
+        previous = self._vacant.pop(0)
+        self.network.reassign(previous, node_id)
+        if self._images:
+            self._images[node_id] = self._images[previous]
+        self.hardware.add(node_id)
+        self.node_ids = [*self.node_ids, node_id]
+        if self._secured is not None:
+            self._secured.prepare(self._layout())
+        return node_id
+
+    async def retire(self, node_id: str) -> None:
+        """Stop a node that is no longer a member for good, and vacate its host."""
+        self.node_ids = [one for one in self.node_ids if one != node_id]
+        self.turnover.retired.append(node_id)
+        await self.erase(node_id)
+        self._processes.pop(node_id, None)
+        self.hardware.emptied.discard(node_id)
+        if self._secured is not None:
+            self._secured.forget(node_id)
+        self._vacant.append(node_id)
+
+    async def erase(self, node_id: str) -> None:
+        """Kill a node, and delete its data directory."""
+        await self.kill(node_id)
+        while self.state(node_id) is not ProcessState.DOWN:  # another fault has restarted it
+            await self.kill(node_id)
+        shutil.rmtree(self.data_directory(node_id), ignore_errors=True)
+        await self.sync_disk(node_id)
 
     def node_command(self, config: Path) -> list[str]:
         """Return the command that runs a node with this configuration file."""
@@ -384,6 +422,27 @@ class ClusterUnderTest:
             self.unexpected_ends.append(UnexpectedEnd(node_id, now_ns, last_words(text)))
 
     # Internals
+
+    def _layout(self) -> ClusterState:
+        members = [one for one in self.network.members() if one.node_id in self.node_ids]
+        return ClusterState(self._cluster_id, members)
+
+    def _write_config(self, node_id: str) -> None:
+        folder = self.directory / node_id
+        folder.mkdir(parents=True, exist_ok=True)
+        own = self.network.listening(node_id)
+        launch.write_config(
+            folder,
+            self._layout(),
+            own,
+            {
+                "listen": own.client_address,
+                "peer_listen": own.peer_address,
+                "data_dir": str(self.data_directory(node_id)),
+                **self._security_of(node_id, own.host),
+                **self._settings,
+            },
+        )
 
     def _callers(self) -> Iterator[tuple[str, int]]:
         """Yield the processes that may have opened a connection. The workers come last, because

@@ -56,6 +56,10 @@ class Hardware:
         self._fast_since: dict[str, float] = {}
         self._number = 0
 
+    def add(self, node_id: str) -> None:
+        """Give a new node a healthy disk and clocks."""
+        self._faults[node_id] = MachineFaults()
+
     def folder(self, node_id: str) -> Path:
         return self._directory / node_id
 

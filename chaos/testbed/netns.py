@@ -104,7 +104,7 @@ class NamespaceNetwork(Network):
             self._blocked.remove(node_id)
 
     def direct_address(self, node_id: str) -> str:
-        return f"{self._subnet}.{138 + self.node_ids.index(node_id)}:{CLIENT_PORT}"
+        return f"{self._subnet}.{138 + self._hosts[node_id]}:{CLIENT_PORT}"
 
     def command(self, node_id: str, argv: list[str]) -> list[str]:
         return [_tool("ip"), "netns", "exec", self.namespace(node_id), *argv]
@@ -118,10 +118,10 @@ class NamespaceNetwork(Network):
         """Return the address of a node, or the one that all clients share."""
         if name == CLIENTS:
             return f"{self._subnet}.1"
-        return f"{self._subnet}.{10 + self.node_ids.index(name)}"
+        return f"{self._subnet}.{10 + self._hosts[name]}"
 
     def namespace(self, node_id: str) -> str:
-        return f"chaos-{self._tag}-{node_id}"
+        return f"chaos-{self._tag}-n{self._hosts[node_id] + 1}"
 
     def shape(self, link: KernelLink) -> None:
         """Apply a link's condition, using a queue at its sending end or by emulation."""
@@ -162,7 +162,7 @@ class NamespaceNetwork(Network):
                 link.target,
                 f"dst {target}/32",
             )
-        order = str(1 + [*self.node_ids, CLIENTS].index(other))
+        order = str(1 + self._hosts.get(other, len(self.node_ids)))
         where = ["dev", *place, "pref", order]
         if diverted:
             self._emulator.know(source, target, link, ends_at)
@@ -218,7 +218,7 @@ class NamespaceNetwork(Network):
         self._blocked.clear()
 
     def _veth(self, node_id: str) -> str:
-        return f"cv{self._tag}{node_id}"
+        return f"cv{self._tag}n{self._hosts[node_id] + 1}"
 
 
 class KernelLink(Link):

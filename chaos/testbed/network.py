@@ -11,6 +11,7 @@ import asyncio
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import ClassVar
 
 from chaos.testbed.proxy import Door, Links, Namer
@@ -20,6 +21,7 @@ from coord.localcluster.ports import port_is_free
 from coord.localcluster.state import NodeLayout
 
 PEER_OFFSET = 100
+MAX_FIXED_HOSTS = 7  # with a base port N, all ports are between N and N+116
 NODE_OFFSET = 10  # from the port of a proxy to that of its node, if there is a base port
 WORKER_LINKS = "links for each worker (--network proxy on Linux)"  # a capability of networks
 Pids = Callable[[], Iterable[tuple[str, int]]]
@@ -31,13 +33,20 @@ class NetworkError(Exception):
 
 class Network(ABC):
     """A network that supports fault injection. `name` identifies it in options. `links` holds every
-    directed link, keyed by the names of its ends."""
+    directed link, keyed by the names of its ends. The network has a fixed number of hosts, and
+    `node_ids` names the node on each."""
 
     name: ClassVar[str]
     links: Links
 
     def __init__(self, node_ids: Sequence[str], seed: int, base_port: int = 0) -> None:
         self.node_ids = list(node_ids)
+        self._hosts = {node_id: host for host, node_id in enumerate(node_ids)}
+
+    def reassign(self, old: str, new: str) -> None:
+        """Give the host and the addresses of a node that has left to a new node."""
+        host = self._hosts[new] = self._hosts[old]
+        self.node_ids[host] = new
 
     @classmethod
     def why_not(cls) -> str:
@@ -106,6 +115,11 @@ class ProxyNetwork(Network):
     def __init__(self, node_ids: Sequence[str], seed: int, base_port: int = 0) -> None:
         super().__init__(node_ids, seed)
         self.links = Links(seed)
+        if base_port and len(node_ids) > MAX_FIXED_HOSTS:
+            raise NetworkError(
+                f"--base-port has ports for {MAX_FIXED_HOSTS} nodes, but the nodes and their "
+                f"replacements are {len(node_ids)}; omit it, or lower --nodes"
+            )
         self._has_fixed_ports = bool(base_port)
         base = base_port + NODE_OFFSET if base_port else free_base_port(len(node_ids), PEER_OFFSET)
         self._listening = {
@@ -131,6 +145,13 @@ class ProxyNetwork(Network):
     async def close(self) -> None:
         await asyncio.gather(*(door.close() for door in self._doors.values()))
         self._doors.clear()
+
+    def reassign(self, old: str, new: str) -> None:
+        super().reassign(old, new)
+        own = self._listening[new] = replace(self._listening[old], node_id=new)
+        self._client_ports[new] = self._client_ports[old]
+        self._peer_ports[new] = self._peer_ports[old]
+        self._doors[own.client_port].target = self._doors[own.peer_port].target = new
 
     def listening(self, node_id: str) -> NodeLayout:
         return self._listening[node_id]

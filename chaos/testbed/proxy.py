@@ -130,7 +130,7 @@ class Door:
 
     def __init__(self, links: Links, target: str, target_port: int, name_source: Namer) -> None:
         self.port = 0
-        self._links, self._target, self._target_port = links, target, target_port
+        self._links, self.target, self._target_port = links, target, target_port
         self._name_source = name_source
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -190,8 +190,8 @@ class Door:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         source = self._name_source(writer.get_extra_info("peername")[1], self.port)
-        forth = self._links.between(source, self._target)
-        back = self._links.between(self._target, source)
+        forth = self._links.between(source, self.target)
+        back = self._links.between(self.target, source)
         await _until_may_open(forth, back)
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             there, onward = await asyncio.open_connection(HOST, self._target_port)

@@ -107,6 +107,31 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     assert run.nothing_is_left()
 
 
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("nodes", "options"),
+    [
+        (3, "--faults 1"),
+        pytest.param(3, "--faults 2 --duration 200 --secure", marks=pytest.mark.long),
+        pytest.param(5, "--faults 1", marks=pytest.mark.long),
+        pytest.param(1, "--faults 1", marks=pytest.mark.long),
+    ],
+)
+def test_every_founder_is_replaced(tmp_path: Path, nodes: int, options: str) -> None:
+    common = f"--nodes {nodes} --workload set --nemesis members:replace --rate 20 --seed 1"
+    run = ChaosRun(tmp_path, *common.split(), *options.split())
+    code, printed = run.wait(280)
+    assert code == 0, printed
+    results = run.results()
+    rounds, promise = len(results["faults"]), results["promises"]["founders replaced"]
+    assert (promise["valid"], promise["replaced"]) == (True, nodes * rounds)
+    assert promise["kills"] >= nodes
+    assert promise["lost_disks"] >= (2 if nodes >= 3 else 0)
+    assert len(list((run.out / "logs").glob("n*.log"))) == nodes * (rounds + 1)
+    assert f"n{2 * nodes}: " in (run.out / "report.html").read_text(encoding="utf-8")
+    assert run.nothing_is_left()
+
+
 @pytest.mark.long
 def test_an_interrupt_heals_stops_and_still_reports(tmp_path: Path) -> None:
     run = ChaosRun(

@@ -26,11 +26,12 @@ from chaos.run.faults import Fault
 from chaos.run.judge import as_json, judge
 from chaos.run.probe import Probe
 from chaos.run.runner import RunOptions, RunRecord
+from chaos.run.schedule import parse_specs
 from chaos.run.screen import show_summary
 from chaos.run.settle import CheckedAfter
 from chaos.run.survey import Activity
 from chaos.run.throughput import throughput_shares
-from chaos.testbed.cluster import UnexpectedEnd, last_words
+from chaos.testbed.cluster import Turnover, UnexpectedEnd, last_words
 from chaos.workloads import WORKLOADS
 
 SECOND = 1_000_000_000
@@ -69,6 +70,27 @@ def record(tmp_path: Path) -> RunRecord:
         after=AFTER,
         interrupted=False,
     )
+
+
+def replacing(record: RunRecord, turnover: Turnover) -> RunRecord:
+    options = replace(record.options, specs=tuple(parse_specs("kill,members:replace")))
+    return replace(record, options=options, after=replace(AFTER, turnover=turnover))
+
+
+@pytest.mark.parametrize(
+    ("turnover", "verdict"),
+    [
+        (Turnover(["n1"]), True),
+        (Turnover(), "unknown"),
+        (Turnover(complaint="could not add n2"), False),
+        (Turnover(["n1"], complaint="could not add n3"), False),
+    ],
+)
+def test_a_run_passes_only_if_it_has_replaced_the_founders(
+    record: RunRecord, turnover: Turnover, verdict: Verdict
+) -> None:
+    assert judge(replacing(record, turnover)).valid == verdict
+    assert "founders replaced" not in judge(record).promises
 
 
 def test_a_good_run_is_valid_and_its_gaps_are_measured(record: RunRecord) -> None:
@@ -188,7 +210,7 @@ def test_the_report_says_what_each_verdict_is_about_and_where_it_was_made(
 def test_every_workload_and_every_promise_has_its_sentence(record: RunRecord) -> None:
     record.options = replace(record.options, min_available=0.1)
     assert set(SENTENCES) == set(WORKLOADS)
-    assert set(PROMISES) == set(judge(record).promises)
+    assert set(PROMISES) == set(judge(replacing(record, Turnover())).promises)
 
 
 def test_availability_is_told_apart_for_when_a_majority_was_left_alone(

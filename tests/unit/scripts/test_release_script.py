@@ -164,3 +164,4 @@ def test_the_gate_has_every_nemesis_and_every_workload(clone):
     # This one needs a user's workers, and the test of those asserts that it occurs.
     assert sorted([*nemeses, "agent-partition"]) == sorted(NEMESES)
     assert "test_a_correct_worker_survives_every_default_fault" in selected
+    assert "test_every_founder_is_replaced[5-" in selected, "this variant is never drawn"
