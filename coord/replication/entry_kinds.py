@@ -7,5 +7,5 @@ from __future__ import annotations
 from typing import Final
 
 REGULAR: Final = b"\x00"  # for the state machine
-NO_OP: Final = b"\x01"  # a new leader's first entry; also stands for the base of a log
+NO_OP: Final = b"\x01"  # a new leader's first entry, the admission of a node, or the base of a log
 MEMBERS: Final = b"\x02"  # the members of the cluster from this entry on

@@ -46,9 +46,9 @@ def epoch_of(origin: str, founders: Founders) -> str:
     return f"{restored_s:09x}{digest[:16]}"
 
 
-def founding_of(founders: Founders) -> str:
-    """Return a name for the founding of a cluster, or "" if the founders are unknown. Unlike an
-    epoch, it also tells apart two clusters of one name that were never restored."""
+def hash_of_founders(founders: Founders) -> str:
+    """Return a hash of the founders, or "" if they are unknown. Unlike an epoch, it also tells
+    apart two clusters of one name that were never restored."""
     return hashlib.sha256(repr(founders).encode()).hexdigest()[:16] if founders else ""
 
 

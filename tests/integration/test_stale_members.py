@@ -89,3 +89,23 @@ async def test_a_rebuilt_node_keeps_its_quorum_and_its_peers_with_a_shorter_list
         assert members == dict(zip(nodes.ids, nodes.endpoints(), strict=True))
         async with nodes.client("n2") as client:
             assert (await client.kv.get("order")).value == b"paid"
+
+
+async def test_two_voters_serve_although_one_has_missed_that_the_other_moved(tmp_path):
+    async with DiskNodes(tmp_path, 5) as nodes:
+        founders = ("n1", "n2", "n3", "n4")
+        for node_id in founders:
+            nodes.configure(node_id, founders)
+        await nodes.serving(*founders)
+        await nodes.stop("n3")
+        async with nodes.client("n1", "n4") as client:
+            await client.cluster.remove_member("n2")
+            await nodes.stop("n2")
+            nodes.lose_disk("n2")
+            nodes.addresses["n2"] = nodes.addresses["n5"]
+            await add(nodes, "n2", "n1", "n4")
+            await client.cluster.remove_member("n4")
+        await nodes.stop()
+        await nodes.start("n2", "n3")
+        async with nodes.client("n2") as client:
+            await client.kv.put("order", "paid")

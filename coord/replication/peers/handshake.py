@@ -83,8 +83,8 @@ class Hello:
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
     TLS. `lineage`: see `coord.replication.epoch`. `recovered_index`: the last log index that this
-    run found on disk; None if the build does not report it. `address` and `founding`: see
-    `OwnRun`; they are meant for a node that does not know this one."""
+    run found on disk; None if the build does not report it. `address` and `founders_hash`:
+    see `OwnRun`; they are meant for a node that does not know this one."""
 
     cluster_id: str
     node_id: str
@@ -99,7 +99,7 @@ class Hello:
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int | None = None
     address: str = ""
-    founding: str = ""
+    founders_hash: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,6 @@ class Welcome:
 
 
 def encode_hello(hello: Hello) -> bytes:
-    voter = {"address": hello.address, "founding": hello.founding} if hello.address else {}
     secret = {"forward_key": hello.forward_key} if hello.forward_key else {}
     restored = {} if hello.lineage == NEVER_RESTORED else {"lineage": hello.lineage}
     return pack(
@@ -127,7 +126,8 @@ def encode_hello(hello: Hello) -> bytes:
             "new": hello.is_new,
             "runs": [list(run) for run in hello.runs],
             "recovered": hello.recovered_index,
-            **voter,
+            "address": hello.address,
+            "founders_hash": hello.founders_hash,
             **secret,
             **restored,
         }
@@ -160,11 +160,11 @@ def decode_hello(payload: memoryview) -> Hello:
     recovered = values.get("recovered")
     if recovered is not None and (type(recovered) is not int or recovered < 0):
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the recovered log index is invalid")
-    address, founding = values.get("address", ""), values.get("founding", "")
+    address, founders_hash = values.get("address", ""), values.get("founders_hash", "")
     if type(address) is not str or (address and not _is_address(address)):
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the peer address is invalid")
-    if not _is_epoch(founding):
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the founding is invalid")
+    if not _is_epoch(founders_hash):
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the hash of the founders is invalid")
     return Hello(
         cluster_id.removesuffix(_RESTORED),
         node_id,
@@ -178,7 +178,7 @@ def decode_hello(payload: memoryview) -> Hello:
         lineage=_lineage_of(values["lineage"]) if "lineage" in values else NEVER_RESTORED,
         recovered_index=recovered,
         address=address,
-        founding=founding,
+        founders_hash=founders_hash,
     )
 
 

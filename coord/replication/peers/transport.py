@@ -217,11 +217,12 @@ class PeerTransport:
         wanted = {peer_id: a for peer_id, a in addresses.items() if peer_id != self._self_id}
         for address in wanted.values():
             split_address(address)
-        for peer in list(self._peers.values()):
+        before = dict(self._peers)
+        for peer in before.values():
             if wanted.get(peer.peer_id) != peer.address:
                 self._remove_peer(peer, keep_incoming=peer.peer_id in wanted)
         for peer_id, address in wanted.items():
-            known = self._peers.get(peer_id)
+            known = before.get(peer_id)
             if known is None or known.address != address:
                 peer = self._peers[peer_id] = _Peer(peer_id, address)
                 peer.incoming = known.incoming if known else None
@@ -364,7 +365,7 @@ class PeerTransport:
             lineage=own.lineage,
             recovered_index=own.recovered_index,
             address=own.address,
-            founding=own.founding,
+            founders_hash=own.founders_hash,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 
@@ -433,6 +434,7 @@ class PeerTransport:
             if peer is None:
                 raise self._unknown(hello)
             self._check_level(hello.node_id, hello.level)
+            _check_namesake(peer, hello)
             self._runs.take(hello, self._own_run())
             self._supersede(peer, incoming, hello)
             if self._security is not None:
@@ -451,11 +453,12 @@ class PeerTransport:
         shows. If this node is empty, it can still adopt the caller's epoch."""
         own = self._own_run()
         is_empty = own.is_new and not own.lineage.origin
+        ours, theirs = own.founders_hash, hello.founders_hash
         return (
             (hello.cluster_id, hello.target_id) == (self._cluster_id, self._self_id)
             and hello.node_id != self._self_id
             and not hello.is_new
-            and len({own.founding, hello.founding} - {""}) <= 1
+            and not (ours and theirs and ours != theirs)
             and (is_empty or not mismatch(self._self_id, own.lineage, hello.node_id, hello.lineage))
         )
 
@@ -584,6 +587,19 @@ class PeerTransport:
             self._log.callback_failed(name, args[0], error)
             return False
         return True
+
+
+def _check_namesake(peer: _Peer, hello: Hello) -> None:
+    """Refuse an empty node at a wrong address while another process is connected under its id. Its
+    run number would make the node that has the data look like an older copy, and stop it."""
+    present = peer.incoming.hello if peer.incoming is not None else None
+    is_elsewhere = hello.address not in ("", peer.address)
+    if hello.is_new and is_elsewhere and present is not None and present.run_id != hello.run_id:
+        detail = (
+            f"{hello.node_id!r} is registered at {peer.address} and is already connected; stop the "
+            f"second process at {hello.address}"
+        )
+        raise RefusedError(Refusal.SUPERSEDED, detail)
 
 
 async def stop_listening(server: asyncio.Server) -> None:

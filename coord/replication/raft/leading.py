@@ -243,8 +243,10 @@ class Leading:
         successor = self._succession.choose(now, self._able_to_lead())
         is_full = self._context.write_block_reason is not None
         if successor is not None or (is_full and self._transfer.others_keep_more()):
-            condition = self._context.health.reported.name.lower().replace("_", " ")
-            why = "because its disk is full" if is_full else f"because it is {condition}"
+            faults = self._context.health.faults.items()
+            problem = ", ".join(f"{store}: {fault}" for store, fault in faults)
+            why = f"because it is unhealthy ({problem or 'see its earlier warnings'})"
+            why = "because its disk is full" if is_full else why
             with contextlib.suppress(ReplicationError):  # no node can take over
                 self._transfer.begin(successor, self._able_to_lead(), _ignore, why)
 

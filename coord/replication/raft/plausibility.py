@@ -6,8 +6,9 @@ to. A wrong index misleads everything that waits for it.
 
 Each number is compared with this node's own number of the same kind, and may be 2^32 ahead of it.
 That is more elections, entries or messages than are possible while a node is away. A node that is
-still joining has no term to compare with, and its log has yet to be copied. It takes terms from a
-set of answers that agree (`join_rules`), and its log is checked as it grows.
+still joining has no term to compare with, and its log has yet to be copied. It takes the term of
+the leader that admits it, unless another answer is far from that (`join_rules`), and its log is
+checked as it grows.
 """
 
 from __future__ import annotations

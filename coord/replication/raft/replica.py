@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
-from coord.replication.epoch import founding_of, lineage_of
+from coord.replication.epoch import hash_of_founders, lineage_of
 from coord.replication.messages import Message, StampGuard, check_message, is_members
 from coord.replication.port import (
     DiskFault,
@@ -335,14 +335,15 @@ class Replica:
     def own_run(self) -> OwnRun:
         """The present run of this node, without its id."""
         boot_id, own = self.context.outbox.boot_id, self.own_join
-        entry = self.electorate.membership.find(self.electorate.self_id) if own.votes else None
+        members = self.electorate.membership if own.votes else self.context.seeds
+        entry = members.find(self.electorate.self_id)
         return OwnRun(
             boot_id,
             is_new=not own.follows,
             lineage=lineage_of(own.stored),
             recovered_index=self._recovered_index,
             address="" if entry is None else entry.peer_address,
-            founding=founding_of(own.stored.founders) if own.votes else "",
+            founders_hash=hash_of_founders(own.stored.founders) if own.votes else "",
         )
 
     # Messages that are not accepted

@@ -126,9 +126,9 @@ def test_a_leader_that_lacks_an_address_does_not_write_that_into_the_log():
     ("caller", "callee", "is_reported"),
     [
         ({}, {}, True),
-        ({"founding": "aa"}, {"founding": "aa"}, True),
-        ({"founding": "aa"}, {}, True),
-        ({"founding": "aa"}, {"founding": "bb"}, False),
+        ({"founders_hash": "aa"}, {"founders_hash": "aa"}, True),
+        ({"founders_hash": "aa"}, {}, True),
+        ({"founders_hash": "aa"}, {"founders_hash": "bb"}, False),
         ({"is_new": True}, {}, False),
         ({"lineage": RESTORED}, {}, False),
         ({"lineage": RESTORED}, {"is_new": True}, True),
@@ -165,8 +165,10 @@ async def test_with_tls_a_caller_needs_its_own_certificate_of_this_cluster(tmp_p
         assert bool(b.calls) is (certified == "a")
 
 
-@pytest.mark.parametrize("fields", [{"address": "no port"}, {"address": "a:1", "founding": "?"}])
-def test_a_malformed_address_or_founding_is_refused(fields):
+@pytest.mark.parametrize(
+    "fields", [{"address": "no port"}, {"address": "a:1", "founders_hash": "?"}]
+)
+def test_a_malformed_address_or_hash_is_refused(fields):
     payload = encode_hello(Hello("c", "a", "b", 1, **fields))
     with pytest.raises(RefusedError, match="is invalid"):
         decode_hello(memoryview(payload))

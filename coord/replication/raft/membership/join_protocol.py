@@ -1,6 +1,6 @@
 """The protocol by which a replica joins its cluster. It queries the other members, answers their
-queries, and acts on the decisions of `join_rules`. A replica that votes asks only for the
-founders, if it lacks them."""
+queries, and acts on the decisions of `join_rules`. A replica that votes asks only if it
+lacks the founders or an address."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ from coord.storage.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
 FORGET_APPLICANT_S = 1.0
-UNSEEN_RUNS = 2**16  # of a lost directory, which only a peer that is down may have seen
+# The run numbers to skip, because a peer that is down may have seen later runs of a lost directory.
+UNSEEN_RUNS = 2**16
 NOT_JOINING = 0  # the nonce of a node that votes
 
 
@@ -140,8 +141,8 @@ class JoinProtocol:
             return False
         if not has_caught_up(told, log.term_at(told), term, log.synced_index):
             return False
-        witness = max(self._answers.values(), key=lambda one: (one.votes, bool(one.founders)))
-        self._begin_to_vote(replace(self._own.stored, founders=witness.founders))
+        records = (one.founders for one in (leader, *self._answers.values()) if one.votes)
+        self._begin_to_vote(replace(self._own.stored, founders=next(filter(None, records), ())))
         self._context.count_by_founders(leader.membership)
         return True
 

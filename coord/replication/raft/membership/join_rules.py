@@ -124,8 +124,9 @@ def decide(
         return _await_admission(self_id, latest, answers)
     if callers:
         return Wait(
-            f"an existing cluster counts this node as a member, so it will not start a new one; "
-            f"list {', '.join(sorted(callers))} in `members`, and check that they can be reached"
+            f"an existing cluster counts this node as a member, so it will not start a new one. To "
+            f"join it, list {', '.join(sorted(callers))} in `members`, and check that they can be "
+            "reached. If that cluster is obsolete, stop its nodes and then restart this one"
         )
     return _found(self_id, own, virgin, known, answers)
 
@@ -221,9 +222,9 @@ def _found(
     if seen == own.founders:
         return Wait("waiting for the other members to agree on the founding members")
     return Wait(
-        "a data directory was lost while or after the cluster was bootstrapped; put it back if you "
-        "have it, or else stop all nodes, move all their data directories away, and restart them "
-        "as an empty cluster"
+        "the data directory of a founding member is missing; put it back if you have it. Otherwise "
+        "stop all nodes, move all their data directories away and restart them, which starts an "
+        "empty cluster"
     )
 
 

@@ -8,7 +8,8 @@ also talks to a member that has just been removed, so that the member can be tol
 A node without a leader may have missed any number of changes, and log indexes cannot tell whose
 list is later, because an entry may be from a leader that lost. So it also talks to *guests*,
 unknown nodes that call it, and it believes what each peer says about its own address. Once it has a
-leader, that holds for the leader alone, so a removed node cannot disturb a working cluster.
+leader, it keeps only that guest and believes only that peer, so a removed node cannot disturb a
+working cluster.
 
 This concerns connections only: none of these nodes counts for a majority because of it.
 """
@@ -38,7 +39,8 @@ class KnownPeers:
 
     def hear(self, peer_id: str, told: Membership) -> None:
         """Note the membership that a peer named."""
-        if told.index > 0 and (sender := told.find(peer_id)) is not None:
+        sender = told.find(peer_id) if told.index > 0 else None
+        if sender is not None and sender.peer_address:
             self._claimed[peer_id] = sender.peer_address
         latest = self._context.electorate.membership.index
         if told.index > max(latest, -1 if self._told is None else self._told.index):

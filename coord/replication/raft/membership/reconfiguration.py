@@ -158,7 +158,7 @@ class Reconfiguration:
         staying = [one for one in others if change != Remove(one.node_id)]
         if unknown := [one.node_id for one in staying if not one.peer_address]:
             refuse(
-                MembershipRefusal.UNKNOWN_MEMBER,
+                MembershipRefusal.LEADER_NOT_READY,
                 f"the leader {self._self_id} has no address for {', '.join(unknown)}; list all "
                 "members in its `members` setting and restart it",
             )

@@ -34,7 +34,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "return BeginToVote()",
         _SCENARIOS,
     ),
-    mutant("without-record", _PROTOCOL, "founders=witness.founders", "founders=()", _SCENARIOS),
+    mutant("without-record", _PROTOCOL, "next(filter(None, records), ())", "()", _SCENARIOS),
     mutant(
         "without-guests",
         f"{_RAFT}/membership/known_peers.py",
