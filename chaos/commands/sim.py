@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from chaos.commands.failing import fail
-from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, SWARM, SimPlan, make_plan
+from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, RAFT, SWARM, SimPlan, make_plan
 from chaos.sim.rare_states import RareState
 from chaos.sim.runner import Account, SeedReport, run_many, run_one, run_or_report, silent_nodes
 from chaos.sim.search import for_minutes, fresh_seeds, search_plan
@@ -22,7 +22,8 @@ from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
 
 MIN_NODES, MAX_NODES = 3, 7
-_PROFILES = (*PROFILES, SWARM)
+_DRAWN = (RAFT, SWARM)  # profiles in which each seed draws its own settings
+_PROFILES = (*PROFILES, *_DRAWN)
 _PROGRESS_S = 10.0
 
 
@@ -39,7 +40,13 @@ def simulate_seeds(
         str, typer.Option(metavar="|".join(ENGINES), help="Replication engine.")
     ] = HARDENED,
     nodes: Annotated[
-        int, whole("--nodes", low=MIN_NODES, high=MAX_NODES, help="Number of nodes.")
+        int,
+        whole(
+            "--nodes",
+            low=1,
+            high=MAX_NODES,
+            help=f"Number of nodes at the start; fewer than {MIN_NODES} only with --profile {RAFT}.",
+        ),
     ] = 3,
     profile: Annotated[
         str,
@@ -96,9 +103,11 @@ def simulate_seeds(
     A seed produces the same history on every machine, byte for byte. Exit codes: 0 if every
     guarantee held, 1 if one was violated, 2 for a usage error."""
     _check_choices(engine, profile, output)
+    if nodes < MIN_NODES and profile != RAFT:
+        fail(f"--nodes must be at least {MIN_NODES}, except with --profile {RAFT}")
     chosen, jobs = _range(seeds), jobs or usable_cpus()
     screen = _Screen(is_json=output == "json", shorten=shorten, minutes=search, json_file=json_file)
-    draw = search_plan if search is not None or profile == SWARM else make_plan
+    draw = search_plan if search is not None or profile in _DRAWN else make_plan
     plan_of = partial(draw, engine=engine, profile=profile or None, level=level)
     if search is None or _is_given(context, "nodes"):
         plan_of = partial(plan_of, nodes=nodes)
@@ -135,8 +144,8 @@ def _check_choices(engine: str, profile: str, output: str) -> None:
         fail(f"unknown engine {engine!r}; choose one of: {', '.join(ENGINES)}")
     if profile and profile not in _PROFILES:
         fail(f"unknown profile {profile!r}; choose one of: {', '.join(_PROFILES)}")
-    if profile == SWARM and engine != HARDENED:
-        fail(f"--profile {SWARM} requires --engine {HARDENED}")
+    if profile in _DRAWN and engine != HARDENED:
+        fail(f"--profile {profile} requires --engine {HARDENED}")
     if output not in {"table", "json"}:
         fail(f"--output takes table or json, not {output!r}")
 

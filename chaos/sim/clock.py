@@ -38,6 +38,16 @@ class SimClock:
             action()
         self.now = end
 
+    def step(self, end: float) -> None:
+        """Run the next action if it is due by `end`. Otherwise advance to that time."""
+        if self._events and self._events[0][0] <= end:
+            time_s, _, action = heapq.heappop(self._events)
+            self.now = max(self.now, time_s)
+            self.steps += 1
+            action()
+        else:
+            self.now = end
+
 
 class NodeClock:
     """The clock of one node. It runs at its own rate, which can change, and never goes back."""

@@ -45,7 +45,7 @@ class FaultInjector:
     def schedule(self, faults: tuple[Fault, ...]) -> None:
         for number, fault in enumerate(faults):
             if fault.moment is None:
-                self._world.clock.at(fault.at_s, partial(self._bring, number, fault))
+                self._world.clock.at(fault.at_s, partial(self.bring, number, fault))
             else:
                 self._waiting[fault.moment].append((number, fault))
 
@@ -54,7 +54,7 @@ class FaultInjector:
         clock, waiting = self._world.clock, self._waiting[moment]
         if waiting and waiting[0][1].at_s <= clock.now and not self._over:
             number, fault = waiting.pop(0)
-            clock.after(0, partial(self._bring, number, replace(fault, nodes=(node.node_id,))))
+            clock.after(0, partial(self.bring, number, replace(fault, nodes=(node.node_id,))))
 
     def end(self) -> None:
         """Heal everything and start every node that can run."""
@@ -80,7 +80,8 @@ class FaultInjector:
         """Return whether a fault made the node's disk fail."""
         return node.node_id in self._bad_disks
 
-    def _bring(self, number: int, fault: Fault) -> None:
+    def bring(self, number: int, fault: Fault) -> None:
+        """Inject a fault now."""
         handler: Callable[[Fault], None] = getattr(self, f"_{fault.kind}")
         shown = [fault.kind, list(fault.nodes), round(fault.amount, 6)]
         self._world.promises.fault(self._world.clock.now, fault.kind, shown[1:])
@@ -267,9 +268,7 @@ class FaultInjector:
     def renew(self, node: SimNode) -> None:
         """Give a new disk to a node that is down. Its earlier promises must still hold."""
         node.lose_disk()
-        others = [other for other in self._world.nodes.values() if other is not node]
-        latest = max(other.stored_vote()[0] for other in others)
-        self._world.invariants.disk_lost(node.node_id, latest)
+        self._world.invariants.disk_lost(node.node_id)
 
     def node_takes_part(self, node: SimNode) -> None:
         """Note that the new disk of a node has all the data that it needs."""

@@ -35,7 +35,7 @@ from itertools import pairwise
 from typing import Any
 
 from chaos.sim.admission import Admission
-from chaos.sim.nodes.base import Entry, SimNode, member_of
+from chaos.sim.nodes.base import Entry, SimNode
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.run_locks import LockChecks
@@ -151,17 +151,16 @@ class Invariants:
                 f"disk says {voted_for} in term {term}"
             )
 
-    def disk_lost(self, node_id: str, latest: int) -> None:
-        """Forget what was on a node's disk. What the node has told others still holds.
+    def disk_lost(self, node_id: str) -> None:
+        """Forget what was on a node's disk. Its votes for those who have won still hold.
 
-        However, the node may stand or vote again in terms after `latest`, the last term that
-        another node has stored. Its earlier candidacy there was in vain, and nobody can elect it
-        any more.
+        It may vote again in a term whose candidate has not won, because its admission ensures that
+        this candidate never will. If it did, `leader` would report it.
         """
         self.stored.pop(node_id, None)
         self.promised.pop(node_id, None)
-        for voter, term in [key for key in self.votes if key[0] == node_id and key[1] > latest]:
-            if self.votes[voter, term] == node_id:
+        for (voter, term), candidate in list(self.votes.items()):
+            if voter == node_id and self.leaders.get(term) != candidate:
                 del self.votes[voter, term]
 
     # Logs
@@ -202,13 +201,13 @@ class Invariants:
                 )
         changes = [index for index in self.memberships if index <= applied]
         if changes:
-            committed = self.memberships[max(changes)][1]
-        elif not self.memberships and node.node_id in node.plan.node_ids:
-            committed = tuple(map(member_of, node.plan.node_ids))
+            agrees = set(node.membership_now.values()) == set(self.memberships[max(changes)][1])
+        elif not self.memberships and node.takes_part():
+            agrees = node.members == node.voters == node.plan.node_ids
         else:
-            return  # a node that was added begins with the members of its configuration
+            return  # a node with a new disk begins with the members of its configuration
         is_settled = applied == node.commit_index and not node.uncommitted_changes()
-        if is_settled and set(node.membership_now.values()) != set(committed):
+        if is_settled and not agrees:
             raise Violation(f"{node.node_id} has other members than its snapshot {applied}")
 
     # Entries

@@ -27,6 +27,7 @@ HARDENED = "hardened"
 STOCK = "stock"
 ENGINES = (HARDENED, STOCK)
 SWARM = "swarm"  # the profile that each seed draws for itself; see `chaos.sim.swarm`
+RAFT = "raft"  # the profile without workloads; see `chaos.sim.raft.plan`
 LEADER = "leader"  # in place of a node's id: the node that leads when the fault begins
 MAX_RATE = 1.05  # of a node's clock; the minimum is its inverse
 
@@ -65,12 +66,14 @@ CLIENT_LEVELS = {
 class Moment(StrEnum):
     """A step of a node that is too short for a fault at a random time to hit it."""
 
+    CANDIDACY = "candidacy"
     VOTE = "vote"
     ELECTION = "election"
     SNAPSHOT = "snapshot"
     TRANSFER = "transfer"
     INSTALL = "install"
     RECONFIGURATION = "reconfiguration"
+    ADMISSION = "admission"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +83,9 @@ class Fault:
     `nodes` has ids or LEADER. `amount` is a factor, a count or a probability, depending on the
     kind. `down_s` is the time until a stopped node starts again. With a `moment`, the fault waits
     from its time on, and hits the first node that reaches that moment.
+
+    In the profile `raft`, each fault follows the previous one. It waits up to `wait_s` for its
+    moment, and then for another `at_s`.
     """
 
     at_s: float
@@ -88,6 +94,7 @@ class Fault:
     amount: float = 0.0
     down_s: float = 0.0
     moment: Moment | None = None
+    wait_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,14 +30,16 @@ _TAKEOVER_S: Final = 4.0
 
 
 class Probes:
-    """The probes of one run."""
+    """The probes of one run, which are up to `pause_s` apart."""
 
-    def __init__(self, stage: WatchedStage) -> None:
+    def __init__(self, stage: WatchedStage, pause_s: float = 0.1) -> None:
         self._stage = stage
+        self._pause_s = pause_s
         self._rng = Random(f"probes/{stage.plan.seed}")
         self._numbers = count()
         self._refused: dict[bytes, str] = {}  # request -> node
         self._committed_by: set[str] = set()
+        self.served_at = -1.0  # when the latest acknowledged write was sent
         stage.clock.after(0, self._probe)
         stage.clock.at(stage.plan.storm_s, self._raise_level)
 
@@ -59,16 +61,18 @@ class Probes:
         stage = self._stage
         if stage.clock.now >= stage.plan.storm_s:
             return
-        stage.clock.after(self._rng.uniform(0, 0.1), self._probe)
+        stage.clock.after(self._rng.uniform(0, self._pause_s), self._probe)
         for node in stage.nodes.values():
             if node.leads():
-                (self._write if self._rng.random() < 0.3 else self.read)(node.node_id)
+                (self.write if self._rng.random() < 0.3 else self.read)(node.node_id)
 
     def read(self, node_id: str) -> None:
         """Send a linearizable read to the node."""
         self._stage.ask(node_id, lambda service, done: service.get(_KEY, done), lambda _: None)
 
-    def _write(self, node_id: str) -> None:
+    def write(self, node_id: str) -> None:
+        """Send a write to the node."""
+        sent_at = self._stage.clock.now
         request = etcd_rpc_pb2.PutRequest(key=_KEY, value=b"%d" % next(self._numbers))
         item = item_of(KvKind.KV_PUT, request.SerializeToString())
 
@@ -77,6 +81,7 @@ class Probes:
                 self._refused[item.raw] = node_id
             elif outcome.kind == "ok":
                 self._committed_by.add(node_id)
+                self.served_at = max(self.served_at, sent_at)
 
         self._stage.ask(node_id, lambda service, done: service.write(item, done), answered)
 
@@ -97,7 +102,7 @@ class Probes:
                 raise Violation(f"{node_id} cannot take over and write within {_TAKEOVER_S:g} s")
             leader = stage.leader()
             if leader is stage.nodes[node_id]:
-                self._write(node_id)
+                self.write(node_id)
             elif isinstance(leader, HardenedNode):
                 leader.transfer(node_id)
             run_until(stage.clock.now + 0.1)

@@ -38,6 +38,18 @@ class RareState(StrEnum):
     FULL_DISK_CHANGE = "a disk is full during a membership change"
     FULL_DISK_CHANGE_LOCKS = "a disk is full during a membership change while runs hold locks"
     FULL_DISK_SNAPSHOT = "a leader with a full disk sends a snapshot"
+    MINORITY_DOWN = "the cluster serves while a minority of its voters stays down"
+    MISSED_LEADER = "a voter's log does not name the node that it votes for"
+    GUEST = "a node accepts a caller that it did not know"
+    OTHER_MEMBERS = "a rebuilt node restarts with other voters in its `members`"
+    GROWN = "a cluster grows from one voter to three"
+    FOUNDERS_REPLACED = "every founder has been removed"
+    DISK_LOST_IN_CHANGE = "a voter loses its disk during a membership change"
+    MESSAGE_OUTLIVES_DISK = "a message is still on its way when its sender loses its disk"
+    VOTE_OUTLIVES_DISK = "a candidate wins with the vote of a disk that is lost"
+    EMPTY_NODE_CALLED = "the cluster calls an empty node that lists only itself"
+    UNCALLED_FOUNDER = "an empty node that no member reaches founds a cluster"
+    MAJORITY_LOST = "too many disks are lost for the cluster to continue"
 
 
 class RareStates:
@@ -49,7 +61,8 @@ class RareStates:
         self._candidates: dict[int, str] = {}  # the first of each term
         self._change_index: dict[tuple[str, int], int] = {}  # by node and run
 
-    def _note(self, state: RareState, is_reached: object) -> None:
+    def note(self, state: RareState, is_reached: object = True) -> None:
+        """Count a state if it is reached."""
         if is_reached:
             self.reached.add(state)
 
@@ -60,60 +73,63 @@ class RareStates:
         log, change = node.replica.log, node.membership.index
         committed_term, _ = self._stage.invariants.memberships.get(change, (0, ()))
         is_lost = change > node.commit_index and committed_term != log.term_at(change)
-        self._note(RareState.SNAPSHOT_OVER_CHANGE, is_lost and log.term_at(index) != term)
-        self._note(RareState.SNAPSHOT_OVER_CONFLICT, log.term_at(index) not in (None, term))
+        self.note(RareState.SNAPSHOT_OVER_CHANGE, is_lost and log.term_at(index) != term)
+        self.note(RareState.SNAPSHOT_OVER_CONFLICT, log.term_at(index) not in (None, term))
         leader = self._stage.leader()
-        self._note(RareState.SNAPSHOT_FOR_LEARNER, leader and node.node_id not in leader.voters)
+        self.note(RareState.SNAPSHOT_FOR_LEARNER, leader and node.node_id not in leader.voters)
 
     def dies(self, node: SimNode, *, power_loss: bool) -> None:
         """Observe a node just before its death."""
         others = (one for one in self._stage.nodes.values() if one is not node)
-        self._note(RareState.ALL_DOWN, not any(one.alive for one in others))
+        self.note(RareState.ALL_DOWN, not any(one.alive for one in others))
         if not isinstance(node, HardenedNode):
             return
         if node.replica is None:
-            self._note(RareState.CRASH_IN_START, node.disk.crashed)
+            self.note(RareState.CRASH_IN_START, node.disk.crashed)
             return
         log = node.replica.log
-        self._note(RareState.CRASH_IN_INSTALL, log.synced_index == 0 and log.first_index > 1)
-        self._note(RareState.CRASH_IN_SNAPSHOT, node.replica.snapshots.is_taking)
-        self._note(RareState.CRASH_IN_VOTE, not log.vote_is_stored)
+        self.note(RareState.CRASH_IN_INSTALL, log.synced_index == 0 and log.first_index > 1)
+        self.note(RareState.CRASH_IN_SNAPSHOT, node.replica.snapshots.is_taking)
+        self.note(RareState.CRASH_IN_VOTE, not log.vote_is_stored)
         is_unsynced = log.synced_index < log.last_index
-        self._note(RareState.POWER_LOSS_UNSYNCED, power_loss and is_unsynced and node.leads())
+        self.note(RareState.POWER_LOSS_UNSYNCED, power_loss and is_unsynced and node.leads())
 
     def changed(self, node: SimNode) -> None:
         """Observe a change of a node's role, term, leader or members."""
         if not isinstance(node, HardenedNode) or node.replica is None:
             return
         run, change = (node.node_id, node.run), node.membership.index
-        self._note(RareState.CHANGE_UNDONE, change < self._change_index.get(run, 0))
+        self.note(RareState.CHANGE_UNDONE, change < self._change_index.get(run, 0))
         self._change_index[run] = change
-        self._note(RareState.DEPOSED_IN_TRANSFER, node.prepares_transfer and not node.leads())
+        self.note(RareState.DEPOSED_IN_TRANSFER, node.prepares_transfer and not node.leads())
         if node.leads():
             is_open = (
                 change > node.commit_index and change not in self._stage.invariants.memberships
             )
             is_older = node.replica.log.term_at(change) != node.term
-            self._note(RareState.INHERITED_CHANGE, is_open and is_older)
-            self._note(RareState.ADDED_NODE_LEADS, node.node_id not in node.plan.node_ids)
-            self._note(RareState.SINGLE_VOTER, len(node.voters) == 1)
+            self.note(RareState.INHERITED_CHANGE, is_open and is_older)
+            self.note(RareState.ADDED_NODE_LEADS, node.node_id not in node.plan.node_ids)
+            self.note(RareState.SINGLE_VOTER, len(node.voters) == 1)
+            self.note(RareState.GROWN, node.plan.nodes == 1 and len(node.voters) >= 3)
+            self.note(RareState.FOUNDERS_REPLACED, {*node.members}.isdisjoint(node.plan.node_ids))
             self.look()
 
-    def sends(self, node: SimNode, message: dict[str, Any]) -> None:
+    def sends(self, node: SimNode, peer_id: str, message: dict[str, Any]) -> None:
         """Observe a message."""
         match message["type"]:
             case "vote_request":
                 first = self._candidates.setdefault(message["term"], node.node_id)
-                self._note(RareState.SPLIT_VOTE, first != node.node_id)
+                self.note(RareState.SPLIT_VOTE, first != node.node_id)
             case "vote":
-                self._note(RareState.FULL_DISK_VOTE, _is_full(node))
+                self.note(RareState.FULL_DISK_VOTE, _is_full(node))
+                self.note(RareState.MISSED_LEADER, peer_id not in node.members)
             case "snapshot":
-                self._note(RareState.FULL_DISK_SNAPSHOT, _is_full(node))
+                self.note(RareState.FULL_DISK_SNAPSHOT, _is_full(node))
 
     def acknowledges(self, term: int) -> None:
         """Observe the acknowledgement of a write."""
         running = (one for one in self._stage.nodes.values() if one.alive)
-        self._note(RareState.TWO_LEADERS, any(one.leads() and one.term < term for one in running))
+        self.note(RareState.TWO_LEADERS, any(one.leads() and one.term < term for one in running))
 
     def look(self) -> None:
         """Observe the whole cluster."""
@@ -125,7 +141,7 @@ class RareStates:
             self.reached.add(RareState.FULL_DISK_CHANGE)
             state = stage.invariants.machine.state
             held = (tokens_of(state.lock_tables, task.serial) for task in state.tasks.values())
-            self._note(RareState.FULL_DISK_CHANGE_LOCKS, any(held))
+            self.note(RareState.FULL_DISK_CHANGE_LOCKS, any(held))
 
 
 def _is_full(node: SimNode) -> bool:

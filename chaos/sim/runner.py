@@ -20,7 +20,7 @@ from chaos.sim.promises import combined_digest
 from chaos.sim.rare_states import RareState
 from chaos.sim.world import simulate
 
-_PLANS_PER_JOB = 4  # queued, so that one slow seed does not leave the other processes idle
+_PLANS_PER_JOB = 16  # queued, so that one slow seed does not leave the other processes idle
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,14 @@ _OPENINGS: Final = (
     "disk_full",
 )
 # The share of the episodes that wait for each moment: the rarer the moment, the more.
-_MOMENT_SHARES: Final = {**dict.fromkeys(Moment, 0.15), Moment.TRANSFER: 0.4, Moment.INSTALL: 0.8}
+_MOMENT_SHARES: Final = {
+    Moment.VOTE: 0.15,
+    Moment.ELECTION: 0.15,
+    Moment.SNAPSHOT: 0.15,
+    Moment.TRANSFER: 0.4,
+    Moment.INSTALL: 0.8,
+    Moment.RECONFIGURATION: 0.15,
+}
 _INTERRUPTIONS: Final = ("kill", "power_cut", "power_at_write", "isolate", "isolate")
 _CLIENTS_PER_WORKLOAD: Final = 2
 
@@ -142,7 +149,7 @@ def _draw_faults(writer: FaultWriter) -> tuple[Fault, ...]:
     openings = _subset(rng, _OPENINGS, 0.6)
     # What a leader may be asked to do while it is in trouble.
     requests = _subset(rng, [("flood",), ("transfer",)], 0.7) + [MEMBERS] * plan.has("members")
-    moments = _subset(rng, Moment, 0.55)
+    moments = _subset(rng, _MOMENT_SHARES, 0.55)
     faults: list[Fault] = []
     while writer.now_s < plan.storm_s:
         victim = LEADER if rng.random() < 0.7 else rng.choice(plan.all_ids)

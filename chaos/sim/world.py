@@ -24,7 +24,7 @@ from chaos.sim.links import SimNetwork
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
-from chaos.sim.plan import CLIENT_LEVELS, HARDENED, SINGLE_FAULT, SWARM, Moment, SimPlan
+from chaos.sim.plan import CLIENT_LEVELS, HARDENED, RAFT, SINGLE_FAULT, SWARM, Moment, SimPlan
 from chaos.sim.probes import Probes
 from chaos.sim.promises import Promises, history_digest
 from chaos.sim.rare_states import RareState, RareStates
@@ -113,6 +113,7 @@ class World:
             lambda a, b: self.nodes[a].disconnected(b),
             lambda node_id: self.nodes[node_id].alive,
             lambda a, b: self.nodes[a].knows(b),
+            self._call,
             distance=plan.distance,
             late=plan.late,
             twice=plan.twice,
@@ -139,7 +140,7 @@ class World:
         self._handover = HandoverChecks(self) if plan.profile in SINGLE_FAULT else None
         self._timers = TimerChecks(self) if plan.profile == "quiet" else None
         self._probes = Probes(self) if plan.profile == SWARM else None
-        self._rare = RareStates(self)
+        self.rare = RareStates(self)
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
         self._failure: Exception | None = None
@@ -168,7 +169,7 @@ class World:
         result.messages = self.network.sent
         result.witnesses = tuple(sorted(set().union(*(n.witnesses for n in self.nodes.values()))))
         result.down = tuple(sorted(self.faults.rotten))
-        result.states = frozenset(self._rare.reached)
+        result.states = frozenset(self.rare.reached)
         return result
 
     def _run(self) -> None:
@@ -233,7 +234,7 @@ class World:
         """Run the checks that need to see all nodes."""
         running = [node for node in self.nodes.values() if node.alive]
         self.invariants.logs(running)
-        self._rare.look()
+        self.rare.look()
         self.values.look(reads=self._handover is None)  # reads would do the work of the scan
         if self._handover is not None:
             self._handover.look()
@@ -311,9 +312,16 @@ class World:
     def kill(self, node: SimNode, *, power_loss: bool) -> None:
         """Kill a running node."""
         self.note(f"{node.node_id} dies{', with the power' if power_loss else ''}")
-        self._rare.dies(node, power_loss=power_loss)
+        self.rare.dies(node, power_loss=power_loss)
         node.kill(power_loss=power_loss)
         self.network.node_down(node.node_id)
+
+    def _call(self, source: str, target: str) -> None:
+        self.nodes[source].call(self.nodes[target])
+        self.rare.note(RareState.GUEST, self.nodes[target].knows(source))
+
+    def _reached(self, moment: Moment, node: SimNode) -> None:
+        self.faults.reached(moment, node)
 
     def leader(self) -> SimNode | None:
         """Return the node that leads in the latest term."""
@@ -351,11 +359,12 @@ class World:
         kind = message["type"]
         if kind in ("vote", "response_vote"):
             self.guard(self.invariants.votes_for, node.node_id, message["term"], peer_id)
-            self.faults.reached(Moment.VOTE, node)
+            self._reached(Moment.VOTE, node)
         elif kind in ("vote_request", "request_vote"):
             self.guard(self.invariants.votes_for, node.node_id, message["term"], node.node_id)
+            self._reached(Moment.CANDIDACY, node)
         self.guard(self.bounds.sends, node, message)
-        self._rare.sends(node, message)
+        self.rare.sends(node, peer_id, message)
         return self.network.send(node.node_id, peer_id, message)
 
     def port_is_open(self, node_id: str) -> bool:
@@ -365,9 +374,9 @@ class World:
     def node_changed(self, node: SimNode) -> None:
         leads = node.leads()
         self.note(f"{node.node_id} {'leads' if leads else 'follows'} in term {node.term}")
-        self._rare.changed(node)
+        self.rare.changed(node)
         if leads and node.term not in self.invariants.leaders:
-            self.faults.reached(Moment.ELECTION, node)
+            self._reached(Moment.ELECTION, node)
             if self._probes is not None:
                 self._probes.read(node.node_id)
         if leads:
@@ -390,19 +399,19 @@ class World:
         voters = [self.nodes[node_id] for node_id in node.voters]
         self.guard(self.invariants.acknowledge, index, term, voters)
         self.ages.acknowledged(index, self.clock.now)
-        self._rare.acknowledges(term)
+        self.rare.acknowledges(term)
 
     def node_reads(self, node: SimNode, asked_at: float) -> None:
         self.guard(self.ages.reads, node, asked_at)
 
     def node_installs(self, node: SimNode, index: int, term: int) -> None:
         self.note(f"{node.node_id} installs snapshot {index}")
-        self._rare.installs(node, index, term)
+        self.rare.installs(node, index, term)
         self.clock.after(0, lambda: self._check_snapshot(node))
-        self.faults.reached(Moment.INSTALL, node)
+        self._reached(Moment.INSTALL, node)
 
     def node_froze(self, node: SimNode, index: int) -> None:
-        self.faults.reached(Moment.SNAPSHOT, node)
+        self._reached(Moment.SNAPSHOT, node)
         self.guard(self.invariants.state, node, index)
 
     def node_restored(self, node: SimNode, index: int) -> None:
@@ -416,7 +425,7 @@ class World:
         self, node: SimNode, index: int, term: int, members: tuple[Member, ...]
     ) -> None:
         self.guard(self.invariants.reconfigured, node, index, term, members)
-        self.faults.reached(Moment.RECONFIGURATION, node)
+        self._reached(Moment.RECONFIGURATION, node)
 
     def node_peers_changed(self, node: SimNode) -> None:
         self.network.node_knows_others(node.node_id)
@@ -464,6 +473,13 @@ class World:
 
 def simulate(plan: SimPlan) -> SimResult:
     """Run a plan."""
+    if plan.profile == RAFT:
+        from chaos.sim.raft.world import RaftWorld
+
+        with _collected_afterwards(
+            generation=0
+        ):  # a full collection would take a third of the time
+            return RaftWorld(plan).run()
     with _collected_afterwards():
         if plan.engine == HARDENED:
             return World(plan).run()
@@ -474,8 +490,8 @@ def simulate(plan: SimPlan) -> SimResult:
 
 
 @contextmanager
-def _collected_afterwards() -> Iterator[None]:
-    """Turn the garbage collector off during the run, and collect everything at the end.
+def _collected_afterwards(generation: int = 2) -> Iterator[None]:
+    """Turn the garbage collector off during the run, and collect its garbage at the end.
 
     A world has many reference cycles. With the collector on, a node that loads a snapshot would
     freeze them, as it does in its own process.
@@ -485,6 +501,6 @@ def _collected_afterwards() -> Iterator[None]:
     try:
         yield
     finally:
-        gc.collect()
+        gc.collect(generation)
         if enabled:
             gc.enable()

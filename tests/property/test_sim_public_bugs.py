@@ -105,7 +105,7 @@ SCENARIOS = {
 def test_a_public_bug_is_caught(name: str) -> None:
     scenario, seen = SCENARIOS[name], set()
     for plan in map(scenario.plan, range(scenario.first_seed, _SEEDS)):
-        report = run_with(name, plan)
+        report = run_with(BUGS[name], plan)
         if scenario.words in (report.failure or ""):
             print(f"{name} is caught with seed {plan.seed}")
             assert scenario.state is None or scenario.state in report.states
@@ -119,4 +119,4 @@ def test_a_public_bug_is_caught(name: str) -> None:
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("name", BUGS)
 def test_the_blind_search_finds_it_within_ten_minutes(name: str) -> None:
-    assert search_for(name, range(1_000_000), minutes=10)
+    assert search_for(name, BUGS[name], range(1_000_000), minutes=10)

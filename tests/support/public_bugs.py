@@ -209,19 +209,19 @@ BUGS: dict[str, Plant] = {
 }
 
 
-def run_with(name: str, plan: SimPlan) -> SeedReport:
+def run_with(plant: Plant, plan: SimPlan) -> SeedReport:
     """Run a plan with the bug planted."""
     with pytest.MonkeyPatch.context() as patch:
-        BUGS[name](patch)
+        plant(patch)
         return run_one(plan)
 
 
-def search_for(name: str, seeds: Iterable[int], minutes: float) -> bool:
+def search_for(name: str, plant: Plant, seeds: Iterable[int], minutes: float) -> bool:
     """Print the outcome of a search with the bug planted. Return whether it was found."""
     began = time.process_time()
     for number, seed in enumerate(seeds, 1):
         plan = search_plan(seed)
-        failure = run_with(name, plan).failure
+        failure = run_with(plant, plan).failure
         took_s = time.process_time() - began
         if took_s > minutes * 60:
             break
@@ -235,21 +235,24 @@ def search_for(name: str, seeds: Iterable[int], minutes: float) -> bool:
     return False
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description="Plant public bugs, and search for each.")
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: {', '.join(BUGS)}")
+def main(bugs: dict[str, Plant]) -> int:
+    """Search for the bugs that the command line names."""
+    parser = argparse.ArgumentParser(description="Plant known bugs, and search for each.")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: {', '.join(bugs)}")
     parser.add_argument("--minutes", type=float, default=10, help="CPU time for each bug")
     parser.add_argument("--first-seed", type=int, help="default: a random one for each bug")
     options = parser.parse_args()
-    if unknown := set(options.names) - set(BUGS):
-        parser.error(f"unknown bug {min(unknown)!r}; choose from: {', '.join(BUGS)}")
+    if unknown := set(options.names) - set(bugs):
+        parser.error(f"unknown bug {min(unknown)!r}; choose from: {', '.join(bugs)}")
     first = options.first_seed
     found = [
-        search_for(name, fresh_seeds() if first is None else count(first), options.minutes)
-        for name in options.names or BUGS
+        search_for(
+            name, bugs[name], fresh_seeds() if first is None else count(first), options.minutes
+        )
+        for name in options.names or bugs
     ]
     return 0 if all(found) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(BUGS))

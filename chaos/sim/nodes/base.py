@@ -87,6 +87,8 @@ class NodeWatcher(Protocol):
 class SimNode(ABC):
     """A simulated node. `run` counts its starts; callbacks of an earlier run are void."""
 
+    tick_s = TICK_S
+
     def __init__(
         self,
         node_id: str,
@@ -266,7 +268,7 @@ class SimNode(ABC):
             return
         self.guard(self.tick)
         if self.run == run:
-            self.later(TICK_S, lambda: self._tick(run))
+            self.later(self.tick_s, lambda: self._tick(run))
 
     # Implemented by each engine
 
@@ -356,6 +358,9 @@ class SimNode(ABC):
     def knows(self, peer_id: str) -> bool:
         """Return whether the node dials that peer and accepts its connections."""
         return True
+
+    def call(self, peer: SimNode) -> None:  # noqa: B027 - by default, all nodes know each other
+        """Shake hands with a running peer that does not know this node."""
 
     def uncommitted_changes(self) -> int:
         """Count the membership changes in the node's log that it does not know to be committed."""

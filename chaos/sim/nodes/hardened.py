@@ -13,6 +13,7 @@ from typing import Any, cast
 
 from chaos.sim.clock import SimClock
 from chaos.sim.disk import SimDisk, SimulatedCrash
+from chaos.sim.links import REDIAL_S
 from chaos.sim.nodes.base import DIRECTORY, Entry, NodeWatcher, SimNode, member_of
 from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.nodes.segments import SimSegments
@@ -43,7 +44,9 @@ DISK_RETRY_S = 0.2
 JOB_S = 0.0005
 SLOW_SYNC_S = 0.4
 LOG_MEMORY_BYTES = 24_000  # in runs with values
-SETTINGS = ReplicaSettings(snapshot_chunk_bytes=700, state_check_s=0.7)
+SETTINGS = ReplicaSettings(
+    snapshot_chunk_bytes=700, state_check_s=0.7, bootstrap_wait_s=1.5 * REDIAL_S
+)
 
 
 class _Replica(Replica):
@@ -202,6 +205,15 @@ class HardenedNode(SimNode):
 
     def disconnected(self, peer_id: str) -> None:
         self.guard(lambda: self._up().disconnected(peer_id))
+
+    def call(self, peer: SimNode) -> None:
+        assert isinstance(peer, HardenedNode)
+        own, other = self._up().own_run, peer._up()
+        if not own.is_new and len({own.founding, other.own_run.founding} - {""}) <= 1:
+            peer.guard(lambda: other.called(self.node_id, own.address))
+        if peer.alive and not peer.knows(self.node_id):
+            farewell = other.reconfiguration.farewell()
+            self.guard(lambda: self._up().refused(peer.node_id, farewell))
 
     def _up(self) -> Replica:
         assert self.replica is not None

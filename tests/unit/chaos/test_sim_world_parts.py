@@ -44,6 +44,8 @@ class Wires:
         self.got: list[Any] = []
         self.changes: list[tuple[str, str, bool]] = []
         self.alive = {"n1", "n2"}
+        self.strangers: set[tuple[str, str]] = set()
+        self.calls: list[float] = []
         self.network = SimNetwork(
             self.clock,
             Random(1),
@@ -52,7 +54,8 @@ class Wires:
             lambda a, b: self.changes.append((a, b, True)),
             lambda a, b: self.changes.append((a, b, False)),
             lambda node: node in self.alive,
-            lambda a, b: True,
+            lambda a, b: (a, b) not in self.strangers,
+            lambda a, b: self.calls.append(self.clock.now),
             distance=1.0,
             late=late,
             twice=twice,

@@ -1,0 +1,1 @@
+"""The profile `raft`: elections, membership changes and rebuilds, without workloads."""

@@ -1,0 +1,138 @@
+"""The operator of a run of the profile `raft`, who changes the members and their configurations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import combinations
+from random import Random
+from typing import Final
+
+from chaos.sim.nodes.base import member_of
+from chaos.sim.raft.node import RaftNode
+from chaos.sim.raft.stage import RaftStage
+from chaos.sim.rare_states import RareState
+from coord.replication.port import AddLearner, MembershipChange, Promote, Remove
+
+_STEP_S: Final = 0.6  # after which the operator gives up one step of a procedure
+_RETRY_S: Final = 0.02
+
+
+class Operator:
+    """The operator of one run. `subject` is the node that the last change was about.
+
+    The methods that begin a change return immediately. The others wait until it is committed."""
+
+    def __init__(self, stage: RaftStage) -> None:
+        self._stage = stage
+        self._rng = Random(f"operator/{stage.plan.seed}")
+        self._seniority = list(stage.plan.node_ids)  # the nodes in the order of their last addition
+        self.subject = stage.plan.node_ids[-1]
+
+    # Single changes
+
+    def begin_adding(self) -> bool:
+        """Add a spare node as a learner, and start it. A name is reused only if none is left."""
+        stage, present = self._stage, self._stage.ledger.members
+        names = [one for one in stage.plan.all_ids if one not in self._seniority] + self._seniority
+        name = next((one for one in names if not present.find(one)), None)
+        if name is None or not self._begin(AddLearner(member_of(name)), name):
+            return False
+        self._seniority = [*(one for one in self._seniority if one != name), name]
+        node = stage.replicas[name]
+        if node.run and self._rng.random() < 0.7:
+            if node.alive:
+                stage.kill(node, power_loss=True)
+            stage.replace_disk(node)
+        if not node.alive:
+            node.seeds = tuple(sorted({*present.ids, name}))
+        stage.kept_down.discard(name)
+        stage.start(node)
+        return True
+
+    def begin_promoting(self) -> bool:
+        """Promote the first learner."""
+        return any(self._begin(Promote(name), name) for name in self._learners()[:1])
+
+    def begin_removing(self, name: str) -> bool:
+        """Remove a member."""
+        return self._begin(Remove(name), name)
+
+    def _begin(self, change: MembershipChange, subject: str) -> bool:
+        stage, leader = self._stage, self._stage.leader()
+        if not isinstance(leader, RaftNode) or not leader.change_members(change)[0]:
+            return False
+        self.subject = subject
+        stage.note(f"{leader.node_id} begins {change}")
+        stage.guard(stage.invariants.changes, leader)
+        return True
+
+    def _learners(self) -> list[str]:
+        return [one.node_id for one in self._stage.ledger.members.members if one.learner]
+
+    # Procedures
+
+    def add_learner(self) -> bool:
+        """Make sure that there is a learner, and wait until it can be promoted."""
+        if not self._learners() and not self._complete(self.begin_adding):
+            return False
+        replicas = self._stage.replicas
+        is_ready = any(
+            self._stage.wait(_STEP_S, replicas[name].takes_part) for name in self._learners()[:1]
+        )
+        self._stage.wait(_RETRY_S)  # for the leader to hear of it
+        return is_ready
+
+    def resize(self, voters: int) -> None:
+        """Add or remove voters until there are that many."""
+        while (present := len(self._stage.ledger.members.voters)) != voters:
+            if not (self._grow() if present < voters else self._retire()):
+                return
+
+    def replace(self) -> None:
+        """Replace the oldest voter that runs by another node."""
+        if self._grow():
+            self._retire()
+
+    def _grow(self) -> bool:
+        return self.add_learner() and self._complete(self.begin_promoting)
+
+    def _retire(self) -> bool:
+        stage = self._stage
+        voters = [one for one in self._seniority if one in stage.ledger.members.voters]
+        oldest = stage.replicas[min(voters, key=lambda one: one in stage.kept_down)]
+        if oldest.leads():
+            oldest.transfer()
+            stage.wait(_STEP_S, lambda: not oldest.leads())
+        return self._complete(lambda: self.begin_removing(oldest.node_id))
+
+    def _complete(self, begin: Callable[[], bool]) -> bool:
+        stage, before = self._stage, self._stage.ledger.members.index
+        deadline = stage.clock.now + _STEP_S / 2
+        while not begin():
+            if stage.clock.now >= deadline:
+                return False
+            stage.wait(_RETRY_S)
+        return stage.wait(_STEP_S, lambda: stage.ledger.members.index > before)
+
+    # Configurations
+
+    def configure(self, node: RaftNode, members: set[str]) -> None:
+        """Restart a node with these `members`.
+
+        Until the first membership change, addresses are only in configurations. So this does
+        nothing if two founders would then both lack each other's."""
+        stage, before = self._stage, node.seeds
+        node.seeds = tuple(sorted({*members, node.node_id}))
+        founders = [stage.replicas[name] for name in stage.plan.node_ids]
+        if not stage.ledger.members.index and any(
+            a.node_id not in b.seeds and b.node_id not in a.seeds
+            for a, b in combinations(founders, 2)
+        ):
+            node.seeds = before
+            return
+        stage.note(f"{node.node_id} is configured with {' '.join(node.seeds)}")
+        differs = node.seeds != stage.ledger.members.voters
+        stage.rare.note(RareState.OTHER_MEMBERS, differs and node.disks_lost and node.can_vote())
+        if node.alive:
+            stage.kill(node, power_loss=False)
+            stage.start(node)

@@ -1,0 +1,89 @@
+"""The bugs that release 0.8.0 had in membership changes and rebuilds, and a blind search for each.
+
+    python -m tests.support.membership_bugs [--minutes 10] [--first-seed N] [NAME ...]
+
+The search is that of `tests.support.public_bugs`. Each plant takes away a single rule, and only as
+far as its bug needs, so that no easier symptom gives it away.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+
+import pytest
+
+from coord.replication.engine.pysyncobj import HardenedEngine
+from coord.replication.membership import Membership
+from coord.replication.raft.membership import join_rules
+from coord.replication.raft.membership.join_protocol import JoinProtocol
+from coord.replication.raft.membership.join_rules import Decision, Facts
+from coord.replication.raft.membership.known_peers import KnownPeers
+from coord.replication.raft.progress import LeaderAccount
+from coord.storage.wal import JoinState, Standing
+from tests.support.public_bugs import Plant, main
+
+
+def answers_of_the_newest_list_admit(patch: pytest.MonkeyPatch) -> None:
+    """A leader still admits nodes too. Otherwise any voter that is down would block a rebuild."""
+    await_admission = join_rules._await_admission
+
+    def by_answers(self_id: str, latest: Membership, answers: Mapping[str, Facts]) -> Decision:
+        older = {peer: replace(facts, admits=None) for peer, facts in answers.items()}
+        return await_admission(self_id, latest, older)
+
+    patch.setattr(join_rules, "_await_admission", by_answers)
+
+
+def _refuse_guests(patch: pytest.MonkeyPatch, *, with_data: bool) -> None:
+    called = KnownPeers.called
+
+    def refusing(self: KnownPeers, peer_id: str, address: str) -> None:
+        if self._context.own_join.votes is not with_data:
+            called(self, peer_id, address)
+
+    patch.setattr(KnownPeers, "called", refusing)
+
+
+def voter_refuses_unknown_members(patch: pytest.MonkeyPatch) -> None:
+    _refuse_guests(patch, with_data=True)
+
+
+def empty_node_ignores_calls(patch: pytest.MonkeyPatch) -> None:
+    _refuse_guests(patch, with_data=False)
+
+
+def learner_overtakes_the_voters(patch: pytest.MonkeyPatch) -> None:
+    may_send_to = LeaderAccount.may_send_to
+
+    def early(self: LeaderAccount, peer_id: str) -> bool:
+        if peer_id not in self._electorate.learners:
+            return may_send_to(self, peer_id)
+        with patch.context() as during:
+            during.setattr(HardenedEngine, "own_term_index", 0)
+            return may_send_to(self, peer_id)
+
+    patch.setattr(LeaderAccount, "may_send_to", early)
+
+
+def rebuilt_node_counts_by_its_configuration(patch: pytest.MonkeyPatch) -> None:
+    store = JoinProtocol._set
+
+    def without_founders(self: JoinProtocol, state: JoinState) -> None:
+        is_founder = self._own.stored.standing is Standing.SILENT
+        store(self, state if is_founder else replace(state, founders=()))
+
+    patch.setattr(JoinProtocol, "_set", without_founders)
+
+
+BUGS: dict[str, Plant] = {
+    "lost-write": answers_of_the_newest_list_admit,
+    "unknown-member": voter_refuses_unknown_members,
+    "learner-ahead": learner_overtakes_the_voters,
+    "second-history": empty_node_ignores_calls,
+    "wrong-quorum": rebuilt_node_counts_by_its_configuration,
+}
+
+if __name__ == "__main__":
+    sys.exit(main(BUGS))
