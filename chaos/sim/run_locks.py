@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from chaos.sim.controls import ControlChecks
-from chaos.sim.stopping import StopChecks
+from chaos.sim.stopping import Executed, StopChecks
 from chaos.sim.waiting import WaitChecks, descendants
 from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
 from coord.core.base.names import Name
@@ -104,11 +104,12 @@ class LockChecks:
         self._has_controls |= state.task_tables.family.controls.in_use
         if not (self._highest or state.lock_tables.blocks.rows.size or self._has_controls):
             return ""
-        commands = [*self._executed(batch, applied)]
+        executed = [*self._executed(batch, applied)]
+        commands = [request.command for request, _ in executed]
         wrong = [*self._changes(state, commands, restores), *self._holders(state)]
         held = {one.block: one.name[1] for one in self._grants.values() if one.block}
         told = {at: name for at, name in held.items() if _was_told(state, at)}
-        wrong += self._stops.check(state, commands, held, told)
+        wrong += self._stops.check(state, executed, held, told)
         wrong += self._waits.check(state, commands, held, told)
         if self._has_controls:
             wrong += self._controls.check(state, commands, is_settled=not machine.has_chores)
@@ -116,14 +117,14 @@ class LockChecks:
             wrong += [*self._of_ended_tasks(state), *_forgotten(state, self._left)]
         return wrong[0] if wrong else ""
 
-    def _executed(self, batch: Batch, applied: Applied) -> Iterator[Any]:
-        """Yield the commands that were neither refused nor repeats."""
+    def _executed(self, batch: Batch, applied: Applied) -> Iterator[Executed]:
+        """Yield the requests that were neither refused nor repeats, with their replies."""
         for request, reply in zip(batch.requests, applied.replies, strict=True):
             at = request.request_id
             key = (at.session_id, at.sequence) if at is not None and at.sequence else None
             if not isinstance(reply, Rejected) and key not in self._seen:
                 self._seen.update([key] if key else [])
-                yield request.command
+                yield request, reply
 
     def _changes(self, state: State, commands: Sequence[Any], restores: bool) -> Iterator[str]:
         before = self._grants

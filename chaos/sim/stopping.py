@@ -9,17 +9,21 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from coord.core.auth.authorize import valid_grants
 from coord.core.base.levels import STOPPING_LEVEL
+from coord.core.batch import Reply, Request
 from coord.core.locks.blocks import BlockId
 from coord.core.locks.commands import ReleaseLock
 from coord.core.run_locks.commands import ExitLock
 from coord.core.sessions.liveness import is_open
 from coord.core.state import State
-from coord.core.tasks.commands.reports import CompleteTasks, FailTasks, HeartbeatTasks, ReleaseTasks
+from coord.core.tasks.commands.reports import CompleteTasks, FailTasks, HeartbeatTasks, ItemOutcomes, ReleaseTasks
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.states import CANCELLED, CLAIMED, READY
 from coord.core.waits.commands import WaitTask
 
+Executed = tuple[Request, Reply]
+_REPORTS = (HeartbeatTasks, ReleaseTasks, CompleteTasks, FailTasks, WaitTask)
 _Key = tuple[int, int]  # the serial of a task, and the token of an attempt
 _Locks = Mapping[BlockId, str]
 
@@ -39,12 +43,12 @@ class StopChecks:
     def __init__(self) -> None:
         self._attempts: dict[_Key, _Attempt] = {}
 
-    def check(self, state: State, commands: Sequence[Any], held: _Locks, told: _Locks) -> list[str]:
+    def check(self, state: State, executed: Sequence[Executed], held: _Locks, told: _Locks) -> list[str]:
         """Return what is wrong after an entry. `told` are the `held` locks that tasks know of."""
         if state.level < STOPPING_LEVEL:
             return []
         wrong = [
-            one for key in [*self._attempts] for one in self._judge(state, commands, held, key)
+            one for key in [*self._attempts] for one in self._judge(state, executed, held, key)
         ]
         for task in state.tasks.values():
             if (lease := task.lease) is not None:
@@ -60,12 +64,13 @@ class StopChecks:
         return wrong
 
     def _judge(
-        self, state: State, commands: Sequence[Any], held: _Locks, key: _Key
+        self, state: State, executed: Sequence[Executed], held: _Locks, key: _Key
     ) -> Iterator[str]:
         attempt, task = self._attempts.pop(key), state.tasks.get(key[0])
         if task is not None and task.state is CLAIMED and task.token == key[1]:
             return
-        sent = _sent_by(key, commands)
+        sent = _sent_by(state, key, attempt.session_id, executed)
+        commands = [request.command for request, _ in executed]
         is_alive = is_open(state.ctx, state.session_tables, attempt.session_id)
         if ReleaseTasks in sent or attempt.until_ms <= state.now_ms or not is_alive:
             row = state.lock_tables.blocks.stopping.get(key[0])
@@ -87,15 +92,23 @@ class StopChecks:
             yield f"{task.task_id} was retried while attempt {key} may still be working"
 
 
-def _sent_by(key: _Key, commands: Sequence[Any]) -> set[type]:
-    """Return the classes of the commands that renew or end an attempt."""
-    return {
-        type(one)
-        for one in commands
-        if isinstance(one, HeartbeatTasks | ReleaseTasks | CompleteTasks | FailTasks | WaitTask)
-        for item in getattr(one, "items", [one])
-        if (serial_of(item.task_id), item.fencing_token) == key
-    }
+def _sent_by(state: State, key: _Key, session_id: int, executed: Sequence[Executed]) -> set[type]:
+    """Return the classes of the commands that renew or end an attempt.
+
+    A refused report still shows what the worker does, but only if its caller owns the session."""
+    session, sent = state.sessions.get(session_id), set[type]()
+    for request, reply in executed:
+        one = request.command
+        if not isinstance(one, _REPORTS):
+            continue
+        for number, item in enumerate(getattr(one, "items", [one])):
+            if (serial_of(item.task_id), item.fencing_token) != key:
+                continue
+            is_refused = isinstance(reply, ItemOutcomes) and reply.items[number].rejected
+            caller = valid_grants(state, request.principal)
+            if not is_refused or session is None or session.belongs_to(caller):
+                sent.add(type(one))
+    return sent
 
 
 def _without_earlier_ends(
