@@ -45,7 +45,7 @@ def simulate_seeds(
             "--nodes",
             low=1,
             high=MAX_NODES,
-            help=f"Number of nodes at the start; fewer than {MIN_NODES} only with --profile {RAFT}.",
+            help=f"Number of founders; fewer than {MIN_NODES} only with --profile {RAFT}.",
         ),
     ] = 3,
     profile: Annotated[

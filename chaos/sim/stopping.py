@@ -17,7 +17,13 @@ from coord.core.locks.commands import ReleaseLock
 from coord.core.run_locks.commands import ExitLock
 from coord.core.sessions.liveness import is_open
 from coord.core.state import State
-from coord.core.tasks.commands.reports import CompleteTasks, FailTasks, HeartbeatTasks, ItemOutcomes, ReleaseTasks
+from coord.core.tasks.commands.reports import (
+    CompleteTasks,
+    FailTasks,
+    HeartbeatTasks,
+    ItemOutcomes,
+    ReleaseTasks,
+)
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.states import CANCELLED, CLAIMED, READY
 from coord.core.waits.commands import WaitTask
@@ -43,7 +49,9 @@ class StopChecks:
     def __init__(self) -> None:
         self._attempts: dict[_Key, _Attempt] = {}
 
-    def check(self, state: State, executed: Sequence[Executed], held: _Locks, told: _Locks) -> list[str]:
+    def check(
+        self, state: State, executed: Sequence[Executed], held: _Locks, told: _Locks
+    ) -> list[str]:
         """Return what is wrong after an entry. `told` are the `held` locks that tasks know of."""
         if state.level < STOPPING_LEVEL:
             return []

@@ -102,10 +102,10 @@ class RaftFaults(FaultInjector):
                 stage.kill(node, power_loss=False)
 
     def _new_disk(self, fault: Fault) -> None:
-        """Replace a member's disk, at any time at which the other disks are enough to continue."""
+        """Replace a member's disk if the others are enough to continue, and rarely if not."""
         stage, node = self._stage, self._stage.replicas[fault.nodes[0]]
         others = [one for one in stage.replicas.values() if one is not node]
-        can_spare = stage.ledger.must_serve(others) or self._rng.random() < _RECKLESS_SHARE
+        can_spare = stage.ledger.must_serve(others) or fault.amount < _RECKLESS_SHARE
         if not can_spare or not stage.ledger.members.find(node.node_id):
             return
         is_changing = len(stage.ledger.lists(stage.replicas.values())) > 1

@@ -22,6 +22,7 @@ class Ledger:
         self._changes = invariants.memberships
         self._entries: dict[int, tuple[int, int]] = {}  # index -> term, and term of the commit
         self._checked: dict[tuple[str, int], int] = {}  # node and run -> commit index
+        self._owed: dict[str, int] = {}  # node -> last index when it lost its disk
         self.last_index = 0
 
     @property
@@ -30,8 +31,13 @@ class Ledger:
         index = max(self._changes, default=0)
         return Membership(index, self._changes[index][1]) if index else self._founders
 
+    def disk_lost(self, node_id: str) -> None:
+        """Note that the node may have forgotten any entry that is committed so far."""
+        self._owed[node_id] = self.last_index
+
     def observe(self, node: RaftNode) -> None:
-        """Record what a running node has committed, and check what it counts by."""
+        """Record what a running node has committed. Check that a rebuilt node votes only once it
+        has what was committed before it lost its disk."""
         assert node.replica is not None
         log, run = node.replica.log, (node.node_id, node.run)
         for index in range(self._checked.get(run, 1) + 1, node.commit_index + 1):
@@ -45,6 +51,8 @@ class Ledger:
                 )
             self.last_index = max(self.last_index, index)
         self._checked[run] = node.commit_index
+        if node.takes_part() and (owed := self._owed.pop(node.node_id, 0)) > log.synced_index:
+            raise Violation(f"{node.node_id} votes again without entry {owed} on its disk")
 
     def check_leader(self, node: RaftNode) -> None:
         """Check that a leader has every entry that was committed in an earlier term, and that it

@@ -15,6 +15,7 @@ from coord.replication.port import AddLearner, MembershipChange, Promote, Remove
 
 _STEP_S: Final = 0.6  # after which the operator gives up one step of a procedure
 _RETRY_S: Final = 0.02
+_SHUT_DOWN_SHARE: Final = 0.8  # of the retired nodes; a supervisor keeps restarting the others
 
 
 class Operator:
@@ -103,7 +104,10 @@ class Operator:
         if oldest.leads():
             oldest.transfer()
             stage.wait(_STEP_S, lambda: not oldest.leads())
-        return self._complete(lambda: self.begin_removing(oldest.node_id))
+        is_removed = self._complete(lambda: self.begin_removing(oldest.node_id))
+        if is_removed and oldest.alive and self._rng.random() < _SHUT_DOWN_SHARE:
+            stage.kill(oldest, power_loss=False)
+        return is_removed
 
     def _complete(self, begin: Callable[[], bool]) -> bool:
         stage, before = self._stage, self._stage.ledger.members.index

@@ -26,17 +26,33 @@ _EPISODES: Final = 8
 _ENDLESS_S: Final = 3_600.0  # a run ends with its last fault
 _CONFIGURATIONS: Final = ("stale_members", "short_members", "long_members", "own_members")
 _CRASHES: Final = ("kill", "power_cut", "new_disk", "new_disk")
-_PARTIAL: Final = ("hold_from", "hold_from", "cut_from")  # only some peers get its messages
+_PARTIAL: Final = (
+    "hold_from",
+    "hold_from",
+    "hold_from",
+    "cut_from",
+)  # only some peers get its messages
 _OTHERS: Final = ("isolate", "hold_to", "stall", "slow_disk", "power_at_write", "stop")
 # A node that asks for something is best heard by only some. One that has promised something is
 # best made to forget it.
 _HARMS: Final = {
-    Moment.CANDIDACY: (*_PARTIAL * 8, *_CRASHES, *_OTHERS),
-    Moment.VOTE: (*_CRASHES * 2, *["new_disk"] * 10, *_PARTIAL, *_OTHERS),
-    Moment.ELECTION: (*_PARTIAL * 3, *["cut_from"] * 6, *_CRASHES, *_OTHERS),
+    Moment.CANDIDACY: (*_PARTIAL * 10, *_CRASHES, *_OTHERS),
+    Moment.VOTE: (*_CRASHES * 2, *["new_disk"] * 16, *_PARTIAL, *_OTHERS),
+    Moment.ELECTION: (*_PARTIAL * 2, *["cut_from"] * 18, *_CRASHES, *_OTHERS),
     Moment.ADMISSION: (*_PARTIAL, *_CRASHES, *_OTHERS),
 }
-_OPENINGS: Final = (*["isolate"] * 12, *_PARTIAL, *_CRASHES, "hold_to", "stall", "transfer")
+# The steps that one episode disturbs. If it disturbed all, it would rarely get to the later ones.
+_STEPS: Final = (
+    *[(Moment.CANDIDACY, Moment.VOTE)] * 7,
+    *[(Moment.ELECTION,)] * 6,
+    (Moment.CANDIDACY, Moment.VOTE, Moment.ELECTION),
+    (Moment.CANDIDACY, Moment.VOTE, Moment.ADMISSION),
+    (Moment.CANDIDACY, Moment.ELECTION),
+    (Moment.VOTE, Moment.ADMISSION),
+    (Moment.ELECTION, Moment.ADMISSION),
+    (Moment.ADMISSION,),
+)
+_OPENINGS: Final = (*["isolate"] * 22, *_PARTIAL, *_CRASHES, "hold_to", "stall", "transfer")
 
 
 def empty_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPlan:
@@ -78,18 +94,17 @@ class _Writer:
     def __init__(self, rng: Random) -> None:
         self.faults: list[Fault] = []
         self._rng = rng
-        self._voters = rng.choice((2, 3, 3, 3, 4, 4, 4, 5))  # the size that the operator restores
-        self._changes = rng.choice((0.0, 0.6, 0.9, 0.9))
-        self._replacements = rng.choice((0.0, 0.0, 0.2, 0.6))
-        self._configurations = rng.choice((0.0, 0.0, 0.3, 0.7))
-        self._shares = {moment: rng.choice((0.2, 0.7, 0.9)) for moment in _HARMS}
+        self._voters = rng.choice((2, 3, 3, 3, 3, 4, 4, 4, 4, 5))  # the size that the operator restores
+        self._changes = rng.choice((0.0, 0.6, 0.9, 1.0, 1.0, 1.0))
+        self._replacements = rng.choice((0.0, 0.0, 0.0, 0.2, 0.6))
+        self._configurations = rng.choice((0.0, 0.0, 0.0, 0.3, 0.7))
 
     def episode(self) -> None:
         self._maintain()
-        if self._draws(0.85):
+        if self._draws(0.9):
             self._upset()
-        if self._draws(0.4):
-            roles = (ACTOR, ACTOR, LEADER, LEADER, SUBJECT, ANY)
+        if self._draws(0.7):
+            roles = (ACTOR, ACTOR, ACTOR, LEADER, LEADER, SUBJECT, ANY)
             self._add("serve", *self._rng.choices(roles, k=self._rng.choice((1, 1, 2))))
         if self._draws(0.8):
             self._add("serve")
@@ -114,7 +129,7 @@ class _Writer:
         """Disturb the leader, and then each step that the cluster takes to recover."""
         rng = self._rng
         if self._draws(self._changes):
-            change = rng.choice(("add_node", "promote", "promote", "remove_node", "remove_node"))
+            change = rng.choice(("add_node", *["promote", "remove_node"] * 3))
             if change == "promote":
                 self._add("add_learner")
             self._add(change, FOLLOWER)
@@ -125,15 +140,15 @@ class _Writer:
         if opening in _CRASHES and self._draws(0.5):
             targets = (rng.choice((FOLLOWER, SUBJECT)),)
         self._add(opening, *targets, at_s=rng.choice((0.0, 0.0, 0.0, rng.uniform(0, 0.01))))
-        if self._draws(0.7):
-            self._add("campaign", rng.choice((SUBJECT, SUBJECT, FOLLOWER)))
+        if self._draws(0.85):
+            self._add("campaign", rng.choice((SUBJECT, SUBJECT, SUBJECT, FOLLOWER)))
         wait_s = 0.25 if opening in ("isolate", *_CRASHES) else rng.choice((0.25, 1.2))
         for moment in self._moments():
             kind = rng.choice(_HARMS[moment])
             # A few milliseconds let its message arrive before the node dies.
-            at_s = rng.choice((0.0, 0.004, 0.004, 0.004)) if kind in _CRASHES else 0.0
+            at_s = 0.004 if kind in _CRASHES and self._draws(0.85) else 0.0
             self._add(kind, ACTOR, at_s=at_s, moment=moment, wait_s=wait_s)
-            if kind in _CRASHES and self._draws(0.7):
+            if kind in _CRASHES and self._draws(0.8):
                 self._add("heal", ACTOR)  # it returns, but on another side of the partition
         self._add("pause", at_s=rng.choice((0.03, 0.15, 0.3, rng.uniform(0, 1))))
         while self._draws(0.25):
@@ -141,9 +156,7 @@ class _Writer:
             self._add("pause", at_s=rng.uniform(0, 0.2))
 
     def _moments(self) -> list[Moment]:
-        moments = [moment for moment, share in self._shares.items() if self._draws(share)]
-        if Moment.ADMISSION in moments and self._draws(0.6):  # most episodes admit no node
-            moments.pop()
+        moments = list(self._rng.choice(_STEPS))
         return moments + self._moments() if self._draws(0.15) else moments
 
     def _add(
@@ -158,7 +171,7 @@ class _Writer:
         rng = self._rng
         if amount is None:
             amount = rng.random() * {"slow_disk": 0.1, "power_at_write": 6}.get(kind, 1)
-        down_s = rng.uniform(0.001, rng.choice((0.02, 0.02, 0.02, 0.5)))
+        down_s = rng.uniform(0.001, 0.02 if self._draws(0.85) else 0.5)
         self.faults.append(Fault(at_s, kind, nodes, amount, down_s, moment, wait_s))
 
     def _draws(self, share: float) -> bool:

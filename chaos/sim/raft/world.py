@@ -178,6 +178,7 @@ class RaftWorld(World):
     def replace_disk(self, node: RaftNode) -> None:
         self.note(f"{node.node_id} loses its disk")
         self.faults.renew(node)
+        self.ledger.disk_lost(node.node_id)
         self._empty.add(node.node_id)
         self.rare.note(RareState.MESSAGE_OUTLIVES_DISK, self.network.holds_from(node.node_id))
 
@@ -188,7 +189,8 @@ class RaftWorld(World):
     def _stepped(self, node: RaftNode) -> None:
         if node.node_id in self._empty:
             self.guard(self._watch_empty, node)
-        self.guard(self.ledger.observe, node)
+        if not self._is_at_limit:
+            self.guard(self.ledger.observe, node)
 
     def _watch_empty(self, node: RaftNode) -> None:
         """Notice when an empty node is admitted, or chooses founders."""
