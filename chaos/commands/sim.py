@@ -104,7 +104,7 @@ def simulate_seeds(
     guarantee held, 1 if one was violated, 2 for a usage error."""
     _check_choices(engine, profile, output)
     if nodes < MIN_NODES and profile != RAFT:
-        fail(f"--nodes must be at least {MIN_NODES}, except with --profile {RAFT}")
+        fail(f"--nodes must be {MIN_NODES} to {MAX_NODES}, except with --profile {RAFT}")
     chosen, jobs = _range(seeds), jobs or usable_cpus()
     screen = _Screen(is_json=output == "json", shorten=shorten, minutes=search, json_file=json_file)
     draw = search_plan if search is not None or profile in _DRAWN else make_plan

@@ -94,7 +94,9 @@ class _Writer:
     def __init__(self, rng: Random) -> None:
         self.faults: list[Fault] = []
         self._rng = rng
-        self._voters = rng.choice((2, 3, 3, 3, 3, 4, 4, 4, 4, 5))  # the size that the operator restores
+        self._voters = rng.choice(
+            (2, 3, 3, 3, 3, 4, 4, 4, 4, 5)
+        )  # the size that the operator restores
         self._changes = rng.choice((0.0, 0.6, 0.9, 1.0, 1.0, 1.0))
         self._replacements = rng.choice((0.0, 0.0, 0.0, 0.2, 0.6))
         self._configurations = rng.choice((0.0, 0.0, 0.0, 0.3, 0.7))

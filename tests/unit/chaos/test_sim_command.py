@@ -79,6 +79,7 @@ def test_the_history_is_one(tmp_path: Path) -> None:
         (["--search", "0", "--json", "."], "is a directory"),
         (["--search", "1", "--seeds", "0:1", "--keep", "1"], "without --search"),
         (["--profile", "swarm", "--engine", "stock"], "requires --engine hardened"),
+        (["--profile", "raft", "--engine", "stock"], "requires --engine hardened"),
         (["-o", "yaml"], "table or json"),
         (["--nodes", "2"], "3 to 7"),
         (["--seeds", "0:2", "--keep", "1"], "requires a single seed"),

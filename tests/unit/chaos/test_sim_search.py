@@ -10,29 +10,49 @@ import pytest
 import typer
 
 from chaos.sim import runner
-from chaos.sim.plan import PROFILES, SWARM, Fault, Moment, SimPlan, make_plan
+from chaos.sim.plan import PROFILES, RAFT, SWARM, Fault, Moment, SimPlan, make_plan
 from chaos.sim.rare_states import RareState
 from chaos.sim.runner import run_one
-from chaos.sim.search import fresh_seeds, search_plan
+from chaos.sim.search import fresh_seeds, search_plan, workload_plan
 from chaos.sim.swarm import FEATURES, swarm_plan
 from chaos.sim.world import SimResult
 from tests.unit.chaos.test_sim_command import run
 
 
 def test_the_search_draws_every_fault_workload_and_profile() -> None:
-    plans = [search_plan(seed) for seed in range(1_500)]
+    plans = [workload_plan(seed) for seed in range(1_500)]
     named = {name for name in PROFILES if not name.startswith("only-")}
     assert {plan.profile for plan in plans} == {*named, SWARM}
     swarms = [plan for plan in plans if plan.profile == SWARM]
     faults = [fault for plan in swarms for fault in plan.faults]
     assert {one.kind for one in faults} > {kind for one in PROFILES.values() for kind in one.kinds}
-    assert {one.moment for one in faults} == {*Moment, None}
+    assert {one.moment for one in faults} == {*Moment, None} - {Moment.CANDIDACY, Moment.ADMISSION}
     assert {name for plan in swarms for name in plan.features} == set(FEATURES)
     assert any(
         {"run-locks", "segments"} <= set(plan.features)
         and {"disk_full", "add_node"} <= {fault.kind for fault in plan.faults}
         for plan in swarms
     )
+
+
+def test_most_seeds_are_short_schedules_for_the_raft_layer() -> None:
+    plans = [search_plan(seed) for seed in range(100)]
+    short = [plan for plan in plans if plan.profile == RAFT]
+    assert 60 < len(short) < 90
+    assert all(plan == workload_plan(plan.seed) for plan in plans if plan.profile != RAFT)
+    assert {plan.nodes for plan in short} == {1, 2, 3, 4, 5}
+    faults = [fault for plan in short for fault in plan.faults]
+    assert {one.kind for one in faults} > {
+        *("serve", "stop", "resize", "replace", "new_disk", "hold_from", "hold_to"),
+        *("stale_members", "short_members", "long_members", "own_members"),
+    }
+    assert {one.moment for one in faults} > {Moment.CANDIDACY, Moment.ADMISSION}
+
+
+@pytest.mark.slow
+def test_a_raft_seed_always_has_the_same_history() -> None:
+    plan = search_plan(3, profile=RAFT).keeping(tuple(range(25)))
+    assert run_one(plan) == run_one(plan)
 
 
 def test_each_search_has_other_seeds() -> None:
@@ -127,4 +147,4 @@ def test_timers_may_be_late_while_a_leader_has_no_majority(down_s: float) -> Non
     ],
 )
 def test_correct_behaviour_is_not_reported(seed: int) -> None:
-    assert run_one(search_plan(seed)).failure is None
+    assert run_one(workload_plan(seed)).failure is None

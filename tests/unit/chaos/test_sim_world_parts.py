@@ -9,7 +9,7 @@ import pytest
 
 from chaos.sim.clock import NodeClock, SimClock
 from chaos.sim.disk import SimDisk
-from chaos.sim.links import SimNetwork
+from chaos.sim.links import REDIAL_S, SimNetwork
 
 
 def test_events_come_in_order_of_time_then_of_making() -> None:
@@ -106,6 +106,34 @@ def test_what_a_broken_connection_held_can_come_late() -> None:
     wires.network.break_link("n1", "n2", cut=False)
     wires.clock.run_until(9.0)
     assert wires.got == [1]
+
+
+@pytest.mark.parametrize(("dying", "got"), [("n1", [1, 2, 3]), ("n2", [])])
+def test_held_messages_outlive_their_sender_but_not_their_receiver(
+    dying: str, got: list[int]
+) -> None:
+    wires = Wires()
+    wires.network.hold("n1", "n2")
+    wires.send(1, 2)
+    wires.clock.run_until(5.0)
+    wires.send(3)
+    wires.network.node_down(dying)
+    wires.clock.run_until(9.0)
+    assert wires.got == []
+    wires.network.heal("n2")
+    assert wires.got == got
+
+
+def test_a_refused_node_calls_until_it_is_known() -> None:
+    wires = Wires()
+    wires.strangers.add(("n2", "n1"))
+    wires.network.node_knows_others("n2")
+    wires.clock.run_until(2.0)
+    assert not wires.network.send("n1", "n2", {"m": 1})
+    assert wires.calls[-1] >= 2.0 - REDIAL_S
+    wires.strangers.clear()
+    wires.clock.run_until(2.0 + REDIAL_S)
+    wires.send(2)
 
 
 def test_messages_can_come_twice() -> None:

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from chaos.cli import app
 from chaos.run.schedule import parse_specs
-from chaos.sim.plan import PROFILES, SWARM
+from chaos.sim.plan import PROFILES, RAFT, SWARM
 from chaos.workloads import WORKLOADS
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -34,7 +34,7 @@ def check_chaos_command(line: str) -> None:
         assert set(options["workload"].split(",")) <= set(WORKLOADS), line
         parse_specs(options["nemesis"])
     if name == "sim":
-        assert options["profile"] in {"", SWARM, *PROFILES}, line
+        assert options["profile"] in {"", RAFT, SWARM, *PROFILES}, line
 
 
 def test_every_guarantee_has_a_row() -> None:
