@@ -38,7 +38,7 @@ _OTHERS: Final = ("isolate", "hold_to", "stall", "slow_disk", "power_at_write", 
 _HARMS: Final = {
     Moment.CANDIDACY: (*_PARTIAL * 10, *_CRASHES, *_OTHERS),
     Moment.VOTE: (*_CRASHES * 2, *["new_disk"] * 16, *_PARTIAL, *_OTHERS),
-    Moment.ELECTION: (*_PARTIAL * 2, *["cut_from"] * 18, *_CRASHES, *_OTHERS),
+    Moment.ELECTION: (*_PARTIAL * 2, *["cut_from"] * 24, *_CRASHES, *_OTHERS),
     Moment.ADMISSION: (*_PARTIAL, *_CRASHES, *_OTHERS),
 }
 # The steps that one episode disturbs. If it disturbed all, it would rarely get to the later ones.
@@ -65,7 +65,7 @@ def empty_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPla
         batch_bytes=(100, 4_000, 4_000),
         snapshot_entries=(10, 40, 1_000_000, 1_000_000),
         keep_entries=(1, 3, 20),
-        late=rng.choice((0.0, 0.0, 0.5)),
+        late=rng.choice((0.0, 0.0, 0.0, 0.5)),
         twice=rng.choice((0.0, 0.0, 0.01)),
         clients=0,
         think_s=rng.choice((0.1, 0.5, 2.0)),
@@ -105,8 +105,8 @@ class _Writer:
         self._maintain()
         if self._draws(0.9):
             self._upset()
-        if self._draws(0.7):
-            roles = (ACTOR, ACTOR, ACTOR, LEADER, LEADER, SUBJECT, ANY)
+        if self._draws(0.8):
+            roles = (*[ACTOR] * 5, LEADER, LEADER, SUBJECT, ANY)
             self._add("serve", *self._rng.choices(roles, k=self._rng.choice((1, 1, 2))))
         if self._draws(0.8):
             self._add("serve")
@@ -141,7 +141,7 @@ class _Writer:
         targets = (LEADER, FOLLOWER) if self._draws(0.15) else (LEADER,)
         if opening in _CRASHES and self._draws(0.5):
             targets = (rng.choice((FOLLOWER, SUBJECT)),)
-        self._add(opening, *targets, at_s=rng.choice((0.0, 0.0, 0.0, rng.uniform(0, 0.01))))
+        self._add(opening, *targets, at_s=rng.uniform(0, 0.01) if self._draws(0.15) else 0.0)
         if self._draws(0.85):
             self._add("campaign", rng.choice((SUBJECT, SUBJECT, SUBJECT, FOLLOWER)))
         wait_s = 0.25 if opening in ("isolate", *_CRASHES) else rng.choice((0.25, 1.2))
