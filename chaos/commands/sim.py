@@ -13,10 +13,17 @@ import typer
 from chaos.commands.failing import fail
 from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, RAFT, SWARM, SimPlan, make_plan
 from chaos.sim.rare_states import RareState
-from chaos.sim.runner import Account, SeedReport, run_many, run_one, run_or_report, silent_nodes
+from chaos.sim.runner import (
+    Account,
+    SeedReport,
+    run_many,
+    run_one,
+    run_or_report,
+    silent_nodes,
+    simulate,
+)
 from chaos.sim.search import for_minutes, fresh_seeds, search_plan
 from chaos.sim.shrink import MAX_RUNS, shrink
-from chaos.sim.world import simulate
 from coord.common.machine import usable_cpus
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole

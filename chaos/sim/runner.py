@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import multiprocessing
 import signal
@@ -15,10 +16,11 @@ from typing import Any
 
 import structlog
 
-from chaos.sim.plan import SimPlan
+from chaos.sim.plan import HARDENED, RAFT, SimPlan
 from chaos.sim.promises import combined_digest
+from chaos.sim.raft.world import RaftWorld
 from chaos.sim.rare_states import RareState
-from chaos.sim.world import simulate
+from chaos.sim.world import SimResult, World
 
 _PLANS_PER_JOB = 16  # queued, so that one slow seed does not leave the other processes idle
 
@@ -99,6 +101,37 @@ class Account:
             "seconds": round(self.seconds, 1),
             "simulated_per_second": round(simulated_s / self.seconds, 1) if self.seconds else None,
         }
+
+
+def simulate(plan: SimPlan) -> SimResult:
+    """Run a plan."""
+    if plan.profile == RAFT:
+        with _collected_afterwards(generation=0):  # these runs are too short for a full collection
+            return RaftWorld(plan).run()
+    with _collected_afterwards():
+        if plan.engine == HARDENED:
+            return World(plan).run()
+        from chaos.sim.nodes.stock_files import library_on_simulation
+
+        with library_on_simulation():
+            return World(plan).run()
+
+
+@contextmanager
+def _collected_afterwards(generation: int = 2) -> Iterator[None]:
+    """Turn the garbage collector off during the run, and collect its garbage at the end.
+
+    A world has many reference cycles. With the collector on, a node that loads a snapshot would
+    freeze them, as it does in its own process.
+    """
+    enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.collect(generation)
+        if enabled:
+            gc.enable()
 
 
 def run_one(plan: SimPlan) -> SeedReport:

@@ -7,9 +7,7 @@ through the checks, and the first broken promise ends the run.
 
 from __future__ import annotations
 
-import gc
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any
@@ -24,7 +22,7 @@ from chaos.sim.links import SimNetwork
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
-from chaos.sim.plan import CLIENT_LEVELS, HARDENED, RAFT, SINGLE_FAULT, SWARM, Moment, SimPlan
+from chaos.sim.plan import CLIENT_LEVELS, HARDENED, SINGLE_FAULT, SWARM, Moment, SimPlan
 from chaos.sim.probes import Probes
 from chaos.sim.promises import Promises, history_digest
 from chaos.sim.rare_states import RareState, RareStates
@@ -469,38 +467,3 @@ class World:
     def note(self, text: str) -> None:
         """Write a line for people who analyse a failing run."""
         self.result.notes.append(f"{self.clock.now:9.4f} {text}")
-
-
-def simulate(plan: SimPlan) -> SimResult:
-    """Run a plan."""
-    if plan.profile == RAFT:
-        from chaos.sim.raft.world import RaftWorld
-
-        with _collected_afterwards(
-            generation=0
-        ):  # a full collection would take a third of the time
-            return RaftWorld(plan).run()
-    with _collected_afterwards():
-        if plan.engine == HARDENED:
-            return World(plan).run()
-        from chaos.sim.nodes.stock_files import library_on_simulation
-
-        with library_on_simulation():
-            return World(plan).run()
-
-
-@contextmanager
-def _collected_afterwards(generation: int = 2) -> Iterator[None]:
-    """Turn the garbage collector off during the run, and collect its garbage at the end.
-
-    A world has many reference cycles. With the collector on, a node that loads a snapshot would
-    freeze them, as it does in its own process.
-    """
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.collect(generation)
-        if enabled:
-            gc.enable()

@@ -13,8 +13,8 @@ from chaos.sim.plan import (
     VALUES,
     make_plan,
 )
+from chaos.sim.runner import simulate
 from chaos.sim.shrink import shrink
-from chaos.sim.world import simulate
 from coord.core.base.levels import HIGHEST_LEVEL
 
 
