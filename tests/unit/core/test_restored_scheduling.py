@@ -92,6 +92,20 @@ def test_a_task_is_pinned_while_a_session_takes_several_batches_to_end():
     assert busy in nodes.machines[0].state.sessions
 
 
+def test_dropping_the_keys_of_a_limit_does_not_change_a_digest_in_progress():
+    nodes = Nodes()
+    nodes.do(SetLimit("model", has_rate=True, rate=1, period_ms=60_000, by="tenant"))
+    nodes.finish_rekeying()
+    nodes.do(limited("q", "a", 1))
+    nodes.do(FailTasks([FailItem(*nodes.claim(nodes.first), "", False, 0)]))
+    (machine,) = nodes.machines
+    before, slices = machine.digest(), machine.digest_slices()
+
+    nodes.do(SetLimit("model", slots=1))
+    nodes.finish_rekeying()
+    assert list(slices)[-1] == before
+
+
 def test_a_limit_loses_its_label():
     nodes = Nodes()
     nodes.do(SetLimit("model", slots=1, by="tenant"))

@@ -347,7 +347,7 @@ def go_on_with_keys(ctx: Context, tables: SchedulingTables, rest: Rekeying, at_m
         if rest.before == rest.after:
             refresh(ctx, tables, name)
         else:
-            _forget(ctx, tables, tables.limit_keys[name])
+            _forget(ctx, tables, tables.limit_keys.edit(name))
         rest.key = name[2]
     if len(names) < at_most:
         _end_rekeying(ctx, tables, rest)
