@@ -209,7 +209,8 @@ class HardenedNode(SimNode):
     def call(self, peer: SimNode) -> None:
         assert isinstance(peer, HardenedNode)
         own, other = self._up().own_run, peer._up()
-        if not own.is_new and len({own.founding, other.own_run.founding} - {""}) <= 1:
+        foundings = {own.founders_hash, other.own_run.founders_hash} - {""}
+        if not own.is_new and len(foundings) <= 1:
             peer.guard(lambda: other.called(self.node_id, own.address))
         if peer.alive and not peer.knows(self.node_id):
             farewell = other.reconfiguration.farewell()
