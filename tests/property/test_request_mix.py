@@ -11,6 +11,7 @@ from pkgutil import resolve_name
 import pytest
 
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.table import Table
 from coord.core.tasks.controls import EXIT_TIMER
 from coord.core.tasks.states import DEAD, SUSPENDED
 from coord.node.codec.kinds import ROWS
@@ -56,6 +57,12 @@ def test_every_public_command_is_accepted_in_the_mix():
 @pytest.mark.parametrize("first", range(100, 1_100, 20))
 def test_more_seeds(first):
     assert all(run(seed).total() for seed in range(first, first + 20))
+
+
+def test_a_change_that_bypasses_a_frozen_view_is_found(monkeypatch):
+    monkeypatch.setattr(Table, "edit", Table.__getitem__)
+    with pytest.raises(AssertionError, match="a frozen view has changed"):
+        Trial(0).run()
 
 
 class PlantedError(Exception):

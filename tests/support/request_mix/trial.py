@@ -62,6 +62,10 @@ def restarted(machine: Machine) -> Machine:
     return Machine.from_rows(decode_snapshot(chunks), machine.state.limits)
 
 
+def _rows_of(view: Any) -> set[str]:
+    return set(map(repr, decode_snapshot(iter(SnapshotEncoder(view).next_chunk, None))))
+
+
 def themes_of(seed: int) -> set[str]:
     """A trial concentrates on a few themes, because an even mix rarely gets far in any."""
     random = Random(f"themes {seed}")
@@ -82,6 +86,7 @@ class Trial:
         level = HIGHEST_LEVEL - (self._raise_at is not None)
         self._steady = new_machine(random.choice([LIMITS, _BUSY]), level)
         self._twin = restarted(self._steady)
+        self._open_view()
         self._marks = mark(self._steady.state)
         self._draw = Draw(random, self._steady.state, themes)
         self._kinds = sorted(RECIPES)
@@ -197,7 +202,17 @@ class Trial:
     def _read(self, value: Any) -> bytes:
         return self._disk[value] if isinstance(value, Ref) else value
 
+    def _open_view(self) -> None:
+        self._view, self._rows = self._steady.freeze(), _rows_of(self._steady.freeze())
+
+    def _check_view(self) -> None:
+        """A snapshot or a digest reads its view in slices, while later entries are applied."""
+        changed = _rows_of(self._view) ^ self._rows
+        assert not changed, f"a frozen view has changed: {sorted(changed)}"
+        self._open_view()
+
     def _restart_twin(self) -> None:
+        self._check_view()
         self._twin = restarted(self._twin)
         self._compare()
         check_state(self._twin.state)
