@@ -84,6 +84,16 @@ SCENARIOS = {
     "wrong-quorum": Scenario(
         "has other members", 3, (*_REBUILD, _do("own_members", "n3")), RareState.OTHER_MEMBERS
     ),
+    "early-commit": Scenario(
+        "of the earlier term",
+        3,
+        (
+            _do("slow_disk", "n1", "n2", "n3"),
+            *(_do("write", at_s=0.5), _do("kill", LEADER, at_s=0.01)) * 6,
+            _do("serve", LEADER),
+        ),
+        RareState.MINORITY_DOWN,
+    ),
 }
 
 

@@ -1,4 +1,4 @@
-"""The bugs that release 0.8.0 had in membership changes and rebuilds, and a blind search for each.
+"""The bugs that release 0.8.0 had in its own Raft rules, and a blind search for each.
 
     python -m tests.support.membership_bugs [--minutes 10] [--first-seed N] [NAME ...]
 
@@ -77,12 +77,20 @@ def rebuilt_node_counts_by_its_configuration(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JoinProtocol, "_set", without_founders)
 
 
+def commit_stops_at_an_earlier_term(patch: pytest.MonkeyPatch) -> None:
+    def synced(self: HardenedEngine) -> int:
+        return min(self.commit_index, self._log.synced_index)
+
+    patch.setattr(HardenedEngine, "_durably_committed", synced)
+
+
 BUGS: dict[str, Plant] = {
     "lost-write": answers_of_the_newest_list_admit,
     "unknown-member": voter_refuses_unknown_members,
     "learner-ahead": learner_overtakes_the_voters,
     "second-history": empty_node_ignores_calls,
     "wrong-quorum": rebuilt_node_counts_by_its_configuration,
+    "early-commit": commit_stops_at_an_earlier_term,
 }
 
 if __name__ == "__main__":

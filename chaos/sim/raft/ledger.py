@@ -40,6 +40,8 @@ class Ledger:
         has what was committed before it lost its disk."""
         assert node.replica is not None
         log, run = node.replica.log, (node.node_id, node.run)
+        if node.commit_index > max(1, self.last_index) and node.leads() and len(node.voters) > 1:
+            self._check_own_term(node, log.term_at(node.commit_index))
         for index in range(self._checked.get(run, 1) + 1, node.commit_index + 1):
             if (term := log.term_at(index)) is None:
                 continue  # it is in a snapshot
@@ -53,6 +55,15 @@ class Ledger:
         self._checked[run] = node.commit_index
         if node.takes_part() and (owed := self._owed.pop(node.node_id, 0)) > log.synced_index:
             raise Violation(f"{node.node_id} votes again without entry {owed} on its disk")
+
+    @staticmethod
+    def _check_own_term(leader: RaftNode, term: int | None) -> None:
+        """Check that a leader commits only up to an entry of its own term (Raft section 5.4.2).
+        Few schedules turn a breach into a lost entry."""
+        if term != leader.term:
+            raise Violation(
+                f"{leader.node_id} commits entry {leader.commit_index} of the earlier term {term}"
+            )
 
     def check_leader(self, node: RaftNode) -> None:
         """Check that a leader has every entry that was committed in an earlier term, and that it
