@@ -102,6 +102,8 @@ async def cluster(folder: Path, *, client_certificates: bool) -> AsyncIterator[C
             )
             await started.start()
             stack.push_async_callback(started.stop)
+        async with Client(credentials=files.credentials) as client:
+            await client.kv.put("serving", "")  # the calls of `call_once` are not repeated
         yield files
 
 
