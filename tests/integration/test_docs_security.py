@@ -92,7 +92,8 @@ class Workstation(Shell):
                     print(await self.run(command))
 
     async def _serve(self, configuration: Path) -> None:
-        node = Node(load_config({"shutdown_grace_ms": 100, "reflection": True}, configuration))
+        settings = {"shutdown_grace_ms": 100, "bootstrap_wait_ms": 0, "reflection": True}
+        node = Node(load_config(settings, configuration))
         await node.start()
         self._stack.push_async_callback(node.stop)
         self.nodes.append(node)

@@ -43,6 +43,7 @@ class Cluster:
                 "members": self.members,
                 "data_dir": str(self.folder / node_id),
                 "shutdown_grace_ms": 500,
+                "bootstrap_wait_ms": 0,
                 "hold_back_ms": 20,
             }
         )

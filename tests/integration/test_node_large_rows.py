@@ -83,6 +83,7 @@ async def serve(
             "data_dir": str(path),
             "snapshot_bytes": 16 * MEBIBYTE,
             "shutdown_grace_ms": 500,
+            "bootstrap_wait_ms": 0,
             **settings,
         }
     )
