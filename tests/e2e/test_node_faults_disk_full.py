@@ -136,6 +136,19 @@ async def put_until_refused(client: Client) -> None:
     raise AssertionError("the disks take everything")
 
 
+async def fill_every_reserve(cluster: LocalCluster, client: Client) -> str:
+    """Write until the cluster refuses for good, and return its leader. The first refusal can come
+    from a leader that then hands over to a node with more of its reserve left."""
+    waiting = asyncio.ensure_future(refusing(cluster))
+    try:
+        while not waiting.done():
+            await put_until_refused(client)
+            await asyncio.wait([waiting], timeout=0.5)
+        return waiting.result()
+    finally:
+        waiting.cancel()
+
+
 async def test_a_follower_with_a_full_disk_holds_nobody_up(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -198,8 +211,7 @@ async def test_when_all_disks_are_full_writes_are_refused_until_there_is_room(
         lost: list[int] = []
         client.on_session_lost(lost.append)
         await fill(*disks.values())
-        await put_until_refused(client)
-        leader = await refusing(cluster)
+        leader = await fill_every_reserve(cluster, client)
 
         for number in range(5):
             with pytest.raises(ResourceExhaustedError, match="disk") as refused:
