@@ -87,4 +87,6 @@ def _open_log(boot: Boot, ports: ReplicaPorts, start: Membership) -> EngineLog:
     log = EngineLog(boot.entries, boot.term, boot.voted_for, boot.commit_index, ports.write, start)
     if boot.reset:
         log.reset_to(boot.entries[0], start)
+    if boot.entries and log.last_term > boot.term:  # a snapshot can be durable before its term
+        log.setCurrentTerm(log.last_term, None)
     return log

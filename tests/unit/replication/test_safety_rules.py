@@ -12,6 +12,7 @@ import pytest
 from chaos.sim.disk import SimDisk
 from coord.replication.entry_kinds import REGULAR
 from coord.replication.port import Remove
+from coord.replication.raft.replica_ports import Boot
 from coord.replication.raft.snapshots.transfer import describe
 from coord.replication.storage.writes import StoreJoinState
 from coord.storage.wal import JoinState
@@ -108,3 +109,11 @@ def test_a_restarted_node_applies_nothing_until_a_leader_says_so() -> None:
     world = DiskWorld(disk)
     world.tick()
     assert (world.replica.log.last_index, world.replica.engine.applied_index) == (4, 1)
+
+
+def test_a_node_whose_snapshot_is_ahead_of_its_vote_file_answers_in_the_later_term():
+    """It installed a snapshot of term 2, and died before that term was stored."""
+    world = ReplicaWorld(boot=Boot(1, [(b"\x01", 57, 2)], True, 57, 1, "n3", None))
+    world.append("n2", 2, prev=57, prev_term=2, commit=57)
+    world.sync()
+    assert [message["term"] for _, message in world.take("ack")] == [2]
