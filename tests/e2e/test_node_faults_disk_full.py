@@ -253,8 +253,7 @@ async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, dis
     await acknowledged_more(load, 5)
     await fill(*disks.values())
     async with Client(endpoints(cluster)) as client:
-        await put_until_refused(client)
-    await refusing(cluster)
+        await fill_every_reserve(cluster, client)
     await told_no(load)  # what was committed before may be answered until then
     before = len(load.memory.submitted)
     await told_no(load)
