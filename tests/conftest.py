@@ -6,7 +6,6 @@ import gc
 import os
 import random
 import sys
-import time
 from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import nullcontext
 
@@ -25,7 +24,6 @@ os.environ["PYDANTIC_DISABLE_PLUGINS"] = "__all__"
 gc.set_threshold(20_000)  # the default of 700 costs the suite several percent of its time
 take_interrupts()  # also when the suite is a background job; its children inherit it
 
-_BEGAN = time.monotonic()
 _PROCESS_STATE = (
     ("coord.security.credentials", "_inherited"),
     ("agentnode.base.identity", "_taken"),
@@ -40,13 +38,9 @@ structlog.configure(**_LOGGING)
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    pluginmanager.import_plugin("tests.support.resume")
-    pluginmanager.import_plugin("tests.support.skips")
-    parser.addoption(
-        "--long", action="store_true", help="also run the full-length tests, marked `long`"
-    )
+    for name in ("resume", "skips", "selection", "changes", "groups", "durations"):
+        pluginmanager.import_plugin(f"tests.support.suite.{name}")
     parser.addoption("--share", metavar="COMMIT", help="deprecated, and has no effect")
-    parser.addoption("--counts", help="write the count of each outcome and the times to this file")
     parser.addoption(
         "--rewrite",
         action="store_true",
@@ -72,7 +66,7 @@ def session_options(pytestconfig: pytest.Config) -> Iterator[None]:
     from tests.support.references import hold_by_reference  # once their asserts are registered
     from tests.support.stalls import stalled
 
-    # scripts/test fixes the order of sets in this process. Nodes and workers need different hash
+    # A run in groups fixes the order of sets in this process. Nodes and workers need different hash
     # seeds, or no test would notice that replicas or replays depend on that order.
     if not os.environ.get("TEST_MUTANT"):
         os.environ.pop("PYTHONHASHSEED", None)
@@ -131,20 +125,6 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_terminal_summary(terminalreporter, config):
     if config.getoption("--share"):
         terminalreporter.line("warning: --share is ignored: every run has all slow tests")
-    if path := config.getoption("--counts"):
-        with open(path, "w", encoding="utf-8") as file:
-            for outcome in ("error", "failed", "passed", "skipped"):
-                if reports := terminalreporter.stats.get(outcome):
-                    print(outcome, len(reports), file=file)
-            cpu_s = sum(os.times()[:4])  # with the child processes that have been waited for
-            print("seconds", round(time.monotonic() - _BEGAN), round(cpu_s), file=file)
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    skip = pytest.mark.skip(reason="full-length test; run with --long")
-    for item in items:
-        if item.get_closest_marker("long") is not None and not config.getoption("--long"):
-            item.add_marker(skip)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -4,7 +4,6 @@ runs that include `slow` tests, and each of its modules starts with `needs_extra
 from __future__ import annotations
 
 import os
-from pathlib import Path
 
 import pytest
 
@@ -15,13 +14,6 @@ for variable in ("LANGSMITH_TRACING", "LANGCHAIN_TRACING"):
     os.environ[variable] = os.environ[f"{variable}_V2"] = "false"
 os.environ["OPENAI_AGENTS_DISABLE_TRACING"] = "1"
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"
-
-_HERE = Path(__file__).parent
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    is_folder = collection_path.is_dir() and collection_path.parent == _HERE
-    return True if is_folder and "not slow" in config.getoption("markexpr") else None
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -306,7 +306,7 @@ def test_the_supported_versions(group: str, age: str, tmp_path: Path) -> None:
     subprocess.run([*install, "--only-binary", "grpcio", "-e", ROOT, *wanted], check=True)
     environment = {name: one for name, one in os.environ.items() if name != "PYTHONPATH"}
     # Old versions use features that their own dependencies have since deprecated.
-    options = ["-q", "-W", "ignore::DeprecationWarning", f"--junit-xml={report}"]
+    options = ["-q", "--all", "-W", "ignore::DeprecationWarning", f"--junit-xml={report}"]
     subprocess.run(
         [python, "-m", "pytest", *options, *tests], cwd=ROOT, env=environment, check=True
     )

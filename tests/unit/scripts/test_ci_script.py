@@ -98,7 +98,7 @@ def test_a_missing_program_or_package_fails_only_with_no_skips(tmp_path, argumen
     for name, text in TESTS.items():
         (tmp_path / name).write_text(text)
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.support.skips", *arguments.split()],
+        [sys.executable, "-m", "pytest", "-p", "tests.support.suite.skips", *arguments.split()],
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,

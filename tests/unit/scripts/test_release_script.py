@@ -120,7 +120,14 @@ def test_no_test_runs_twice_and_a_failure_stays(tmp_path):
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
 
     def run(*options):
-        command = [sys.executable, "-m", "pytest", "-p", "tests.support.resume", "--resume=passed"]
+        command = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-p",
+            "tests.support.suite.resume",
+            "--resume=passed",
+        ]
         code = subprocess.call([*command, *options], cwd=tmp_path, env=environment)
         return code, (tmp_path / "passed").read_text().replace("test_four.py::test_", "").split()
 
@@ -133,8 +140,7 @@ def test_no_test_runs_twice_and_a_failure_stays(tmp_path):
 
 def selected_by_gate(clone: Path, part: str) -> str:
     """Return the IDs of the tests that a part of the gate runs, one to a line."""
-    output = shell(clone, "scripts/test-release --gate").stdout
-    assert all("--no-skips" in call for call in calls_in(output) if call[0] == "test")
+    output = shell(clone, f"scripts/test-release --gate {part}").stdout
     _, *arguments = calls_in(output.partition(f"== {part}\n")[2])[0]
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
     return subprocess.check_output(command, cwd=ROOT, text=True)
@@ -152,8 +158,19 @@ def test_the_gate_upgrades_from_every_release(clone):
 @pytest.mark.slow
 def test_the_gate_fails_with_the_model(clone):
     done = shell(clone, "scripts/test-release --gate", '[ "${0##*/}" != check-model ]', check=False)
+    assert all("--no-skips" in call for call in calls_in(done.stdout) if call[0] == "test")
     assert ["check-model", "--long"] in calls_in(done.stdout)
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "test-release: FAILED in: model")
+
+
+def test_parts_of_the_gate_run_by_themselves(clone):
+    done = shell(clone, "scripts/test-release --gate model recovery")
+    assert re.findall(r"^== (\w+)", done.stdout, re.MULTILINE) == ["recovery", "model", "times"]
+    assert "only the chosen parts have passed" in done.stdout
+    done = shell(clone, "scripts/test-release --gate model chao", check=False)
+    assert (done.returncode, done.stdout) == (2, "")
+    page = (ROOT / "docs/contributing/releasing.md").read_text(encoding="utf-8")
+    assert done.stderr.split(":")[-1].split() == re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE)
 
 
 @pytest.mark.slow

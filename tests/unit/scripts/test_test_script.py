@@ -1,167 +1,210 @@
-"""`scripts/test` with a stand-in for pytest: its groups cover every test file, and it fails if any
-group does."""
+"""`scripts/test` and plain `pytest` on a small suite: what runs, where, and how a run ends."""
 
 from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
 
+from tests.support.suite import ROOT
+from tests.support.suite.durations import grown
+from tests.support.suite.groups import GROUPS
 from tests.support.waiting import eventually
 
-ROOT = Path(__file__).resolve().parents[3]
-PYTEST = """#!/bin/sh
-echo "pytest $*"
-for last; do :; done
-case $last in --counts=*) printf 'skipped 1\\npassed 10\\nseconds 70 9\\n' > "${last#*=}" ;; esac
-case "$*" in *" $FAILING "*) exit 1 ;; esac
+CONFTEST = """
+import dataclasses, os, pytest
+def pytest_addoption(pluginmanager):
+    for name in ("selection", "changes", "groups", "durations"):
+        pluginmanager.import_plugin(f"tests.support.suite.{name}")
+    groups = pluginmanager.getplugin("tests.support.suite.groups").GROUPS
+    groups.update({name: dataclasses.replace(one, workers=1) for name, one in groups.items()})
+@pytest.fixture(autouse=True)
+def log(request):
+    with open("ran", "a") as file:
+        print(request.node.nodeid, os.getpid(), os.nice(0), file=file)
 """
-ENDLESS = f"""#!{sys.executable} -S
-import os, signal, sys, time
-signal.signal(signal.SIGINT, lambda *_: sys.exit("interrupted"))
-if not {{"--collect-only", "compileall"}} & set(sys.argv):
-    open(f"running-{{os.getpid()}}", "w").close()
+THREE = """
+import pytest
+def test_quick(): ...
+@pytest.mark.slow
+def test_slow(): ...
+@pytest.mark.long
+def test_long(): ...
+"""
+ENDLESS = """
+import os, time
+def test_endless(request):
+    request.addfinalizer(lambda: open("cleaned", "w").close())
+    open("running", "w").close()
     time.sleep(600)
 """
-# The first group outlasts the others, and makes the script's next process take the id of `units`.
-REUSING_AN_ID = f"""#!{sys.executable} -S
-import os, sys, time
-from pathlib import Path
-counter, units = Path("/proc/sys/kernel/ns_last_pid"), Path("units")
-def until(condition):
-    while not condition():
-        time.sleep(0.01)
-if "tests" in sys.argv:
-    units.symlink_to(str(os.getpid()))
-    sys.exit(int(os.environ["STATUS"]))
-if "tests/e2e" in sys.argv:
-    until(units.is_symlink)
-    pid = int(os.readlink(units))
-    until(lambda: not os.path.exists(f"/proc/{{pid}}"))
-    last = int(counter.read_text())
-    until(lambda: int(counter.read_text()) > last + 10)
-    counter.write_text(str(pid - 1))
-    until(lambda: int(counter.read_text()) > pid)
+LAYERS = """
+PACKAGES, ROOMS = ("coord",), {"coord.low": (), "coord.high": ("coord.low",)}
+SHARED = imports = module_name = ()
+def room_of(name): return next((one for one in ROOMS if name.startswith(one)), None)
 """
-# `clusters` runs until `units` has ended.
-LOGGING = """#!/bin/sh
-for last; do :; done
-case $last in --counts=*) name=$(basename "${last#*=}" .counts) ;; *) exit 0 ;; esac
-echo "passed 1" > "${last#*=}"
-[ "$name" != clusters ] || timeout 60 sh -c 'until grep -qs units ended; do sleep 0.1; done'
-echo "$name" >> ended
-"""
-OWN_PROCESS_IDS = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"]
+FOLDERS = ("adapters/framework", "e2e", "integration", "property", "new")
+FILES = {
+    ".gitignore": "/ran\n/.venv\n",
+    ".venv/bin/python": f'#!/bin/sh\nexec {sys.executable} "$@"\n',
+    "scripts/setup": "#!/bin/sh\n",
+    "pytest.ini": "[pytest]\ntestpaths = tests\npythonpath = .\nmarkers = slow\n long\n"
+    "addopts = -p xdist --import-mode=importlib\n",
+    "tests/conftest.py": CONFTEST,
+    "tests/durations.txt": "",
+    "tests/architecture/test_import_arrows.py": LAYERS,
+    **{f"tests/{folder}/test_it.py": THREE for folder in FOLDERS},
+}
+ENVIRONMENT = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+PYTEST = ".venv/bin/python -m pytest"
+QUICK = {f"{folder}::quick" for folder in FOLDERS[1:]}
+ALL = {f"{folder}::{kind}" for folder in FOLDERS for kind in ("quick", "slow")}
+
+
+def write(clone: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (clone / name).parent.mkdir(parents=True, exist_ok=True)
+        (clone / name).write_text(text)
+        (clone / name).chmod(0o755)
 
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    for name, text in (("scripts/setup", "#!/bin/sh\n"), (".venv/bin/python", PYTEST)):
-        (tmp_path / name).parent.mkdir(parents=True)
-        (tmp_path / name).write_text(text)
-        (tmp_path / name).chmod(0o755)
-    shutil.copy(ROOT / "scripts" / "test", tmp_path / "scripts")
-    (tmp_path / "tests").symlink_to(ROOT / "tests")
+    write(tmp_path, FILES)
+    shutil.copy(ROOT / "scripts/test", tmp_path / "scripts")
+    shutil.copytree(ROOT / "tests/support/suite", tmp_path / "tests/support/suite")
+    (tmp_path / ".venv/bytecode").symlink_to(sys.pycache_prefix or tmp_path / ".venv/bin")
     return tmp_path
 
 
-def run(clone: Path, *arguments: str, failing: str = "nothing"):
-    environment = {"PATH": os.environ["PATH"], "FAILING": failing}
-    command = [clone / "scripts" / "test", *arguments]
-    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+def run(clone: Path, command: str) -> subprocess.CompletedProcess[str]:
+    (clone / "ran").write_text("")
+    environment = ENVIRONMENT | {"PYTHONPYCACHEPREFIX": str(clone / ".venv/bytecode")}
+    options = {"cwd": clone, "env": environment, "capture_output": True, "text": True}
+    return subprocess.run(["/bin/sh", "-c", command], check=False, **options)
 
 
-def files_below(paths) -> set[Path]:
-    return {
-        file
-        for path in map(ROOT.joinpath, paths)
-        for file in (path.rglob("test_*.py") if path.is_dir() else [path])
-    }
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("arguments", [(), ("--all",)])
-def test_every_file_belongs_to_exactly_one_group(clone: Path, arguments) -> None:
-    done = run(clone, *arguments)
-    assert done.returncode == 0, done.stderr
-    selected: list[Path] = []
-    for line in done.stdout.splitlines():
-        if line.startswith("pytest "):
-            assert ("not slow" in line) is (arguments == ())
-            paths = [word for word in line.split() if word.startswith("tests")]
-            ignored = [word.partition("=")[2] for word in line.split() if "--ignore=" in word]
-            selected += files_below(paths) - files_below(ignored)
-    assert sorted(selected) == sorted(files_below(["tests"]))
+def ran(clone: Path) -> dict[str, tuple[int, int]]:
+    """Return the process and the niceness of each test, in the order of their starts."""
+    rows = re.findall(r"tests/(.+)/test_it.py::test_(\w+) (\d+) (\d+)", (clone / "ran").read_text())
+    found = {f"{folder}::{kind}": (int(pid), int(nice)) for folder, kind, pid, nice in rows}
+    assert len(found) == len(rows), "a test ran twice"
+    return found
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("path", "group"),
+    ("command", "expected"),
     [
-        ("tests/e2e", "clusters"),
-        ("tests/integration", "services"),
-        ("tests/planted", "sdk"),
-        ("tests/unit/testing", "testing"),
-        ("tests", "units"),
-        ("tests/golden", "computing"),
-        ("tests/adapters", "adapters"),
+        (PYTEST, QUICK),
+        (f"{PYTEST} -n 0", QUICK),
+        (f"{PYTEST} tests/e2e", {"e2e::quick"}),
+        (f"{PYTEST} tests/e2e/test_it.py tests/new", {"e2e::quick", "e2e::slow", "new::quick"}),
+        (f"{PYTEST} tests/{FOLDERS[0]}/test_it.py::test_slow", {f"{FOLDERS[0]}::slow"}),
+        (f"{PYTEST} tests/e2e -k slow", {"e2e::slow"}),
+        (f"{PYTEST} tests/e2e --long", {"e2e::quick", "e2e::slow", "e2e::long"}),
+        ("scripts/test tests/e2e", {"e2e::quick", "e2e::slow"}),
     ],
 )
-def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str) -> None:
-    done = run(clone, failing=path)
-    assert done.returncode == 1
-    assert done.stdout.splitlines()[-1].endswith(f"in: {group}")
+def test_a_run_has_the_quick_tests_unless_it_asks_for_more(clone, command, expected):
+    done = run(clone, command)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert set(ran(clone)) == expected
 
 
 @pytest.mark.slow
-def test_groups_take_turns_alongside_the_slow_tests_of_clusters(clone):
-    (clone / ".venv" / "bin" / "python").write_text(LOGGING)
-    assert run(clone, "--all").returncode == 0
-    ended = (clone / "ended").read_text().split()
-    assert ended == ["computing", "adapters", "sdk", "testing", "units", "clusters", "services"]
-
-
-def test_the_last_line_adds_up_all_groups(clone):
-    assert run(clone).stdout.splitlines()[-1].startswith("test: 70 passed, 7 skipped in ")
-
-
-def test_the_times_of_each_group_are_shown(clone):
-    rows = [line.split() for line in run(clone).stdout.splitlines()[-8:-1]]
-    groups = "clusters", "computing", "services", "sdk", "testing", "units", "adapters"
-    assert rows == [[group, "70", "s", "9", "s"] for group in groups]
+def test_each_group_has_its_own_workers_and_any_failure_fails_the_run(clone):
+    write(clone, {"tests/integration/test_wrong.py": "def test_it(): assert False"})
+    done = run(clone, "scripts/test --all --record-durations")
+    assert (done.returncode, done.stdout.splitlines()[-1][:19]) == (1, "1 failed, 10 passed")
+    assert re.findall(r"^(\w+) +\d+ s, +\d+ s of CPU", done.stdout, re.MULTILINE) == [*GROUPS]
+    assert (clone / "tests/durations.txt").read_text() == ""
+    tests = ran(clone)
+    assert set(tests) == ALL
+    assert len({tests[f"{folder}::quick"][0] for folder in FOLDERS}) == len(GROUPS)
+    assert tests["property::quick"][1] > tests["e2e::quick"][1] or os.nice(0) == 19
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("status", [0, 1])
-def test_a_group_keeps_its_status_when_its_process_id_is_reused(clone: Path, status: int) -> None:
-    probe = [*OWN_PROCESS_IDS, "sh", "-c", "echo 9 > /proc/sys/kernel/ns_last_pid"]
-    if not shutil.which("unshare") or subprocess.call(probe, stderr=subprocess.DEVNULL):
-        pytest.skip("needs a PID namespace")
-    (clone / ".venv" / "bin" / "python").write_text(REUSING_AN_ID)
-    done = subprocess.run(
-        [*OWN_PROCESS_IDS, clone / "scripts" / "test"],
-        env={"PATH": os.environ["PATH"], "STATUS": str(status)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert (done.returncode, done.stderr) == (status, "")
+@pytest.mark.parametrize(("option", "body"), [("", "os._exit(0)"), ("-x", "assert False")])
+def test_a_crashed_worker_or_an_early_stop_ends_the_run(clone, option, body):
+    write(clone, {"tests/e2e/test_it.py": f"import os\ndef test_bad(): {body}\n{THREE}"})
+    done = run(clone, f"scripts/test {option}")
+    assert done.returncode in {pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED}
+    assert "FAILED tests/e2e/test_it.py::test_bad" in done.stdout
 
 
 @pytest.mark.slow
-async def test_sigterm_interrupts_every_group(clone: Path) -> None:
-    (clone / ".venv" / "bin" / "python").write_text(ENDLESS)
+def test_a_group_waits_for_the_one_before_it_and_a_slower_file_is_named(clone):
+    burn = "import time\ndef test_a():\n end = time.process_time() + 3.2\n"
+    burn += " while time.process_time() < end: pass\n"
+    write(clone, {"tests/e2e/test_it.py": burn + THREE})
+    done = run(clone, "scripts/test --all --record-durations")
+    assert "slower than recorded: tests/e2e/test_it.py took" in done.stdout, done.stdout
+    assert re.search(r" 3\.\d tests/e2e/test_it.py\n", (clone / "tests/durations.txt").read_text())
+    order = (clone / "ran").read_text()
+    cluster_test = order.index("e2e/test_it.py::test_a")
+    assert cluster_test < min(order.index("integration/"), order.index("new/"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("send", "number"), [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM)]
+)
+async def test_an_interrupted_run_cleans_up(clone, send, number):
+    write(clone, {"tests/e2e/test_it.py": ENDLESS})
     script = await asyncio.create_subprocess_exec(
-        clone / "scripts" / "test", stdout=subprocess.PIPE
+        clone / "scripts/test",
+        env=ENVIRONMENT,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
     )
     try:
-        await eventually(lambda: len(list(clone.glob("running-*"))) == 7, 60)
+        await eventually((clone / "running").exists, 120)
+        workers = psutil.Process(script.pid).children()
     finally:
-        script.terminate()
-    said, _ = await script.communicate()
-    assert (script.returncode, said.splitlines()[-1]) == (143, b"interrupted")
+        send(script.pid, number)
+    output = (await script.communicate())[0].decode()
+    assert script.returncode == pytest.ExitCode.INTERRUPTED, output
+    assert "Traceback" not in output
+    assert (clone / "cleaned").exists()
+    assert not [one for one in workers if one.is_running()]
+
+
+@pytest.mark.slow
+def test_changed_compares_with_the_main_branch_and_says_what_it_left_out(clone):
+    low, high = "coord/low/a.py", "coord/high/a.py"
+    write(clone, {low: "", high: "", "tests/e2e/test_it.py": f"{THREE}# coord.high.a"})
+    write(clone, {"tests/new/test_it.py": f"{THREE}# coord.low.a"})
+    commit = "git add --all && git -c user.name=a -c user.email=a@example.com commit -qm a"
+    run(clone, f"git init -q -b main && {commit} && git checkout -qb branch")
+    done = run(clone, f"echo >> {high} && {commit} && {PYTEST} -n 0 --changed")
+    assert set(ran(clone)) == {"e2e::quick"}
+    assert "Left out as unaffected: adapters, integration, new, property." in done.stdout
+    assert "Left out as slow" in done.stdout
+    run(clone, f"echo >> {low} && echo >> tests/{FOLDERS[0]}/test_it.py && {PYTEST} --changed")
+    edited = {f"{FOLDERS[0]}::quick", f"{FOLDERS[0]}::slow"}
+    assert set(ran(clone)) == {"e2e::quick", "new::quick", *edited}
+    done = run(clone, f"{PYTEST} --changed=nowhere")
+    assert "git cannot compare this tree with nowhere" in done.stderr
+
+
+def test_a_slower_machine_makes_no_file_look_slower():
+    before = {"a": 10.0, "b": 20.0, "c": 4.0, "d": 8.0}
+    now = {name: seconds * 2 for name, seconds in before.items()}
+    assert grown(before, now) == {}
+    assert grown(before, now | {"c": 20.0, "new": 5.0, "small": 1.0}) == {"c": 8.0, "new": 0.0}
+
+
+def test_the_groups_name_tests_that_exist():
+    patterns = [one for group in GROUPS.values() for one in group.patterns.split()]
+    assert [one for one in patterns if not any((ROOT / "tests").glob(one))] == []

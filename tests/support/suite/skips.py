@@ -47,7 +47,7 @@ class SkipGuard:
                 terminalreporter.line(f"{name}: {reason}")
             terminalreporter.line(
                 "Install what is missing, and add it to .ci/run. If no installation can help, "
-                "add the reason to tests/support/skips.py."
+                "add the reason to tests/support/suite/skips.py."
             )
 
 
