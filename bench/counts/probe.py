@@ -33,6 +33,7 @@ _CLOCKS = ("monotonic", "monotonic_ns", "clock_gettime")  # each stands for one 
 _calls: Counter[tuple[CodeType, str]] = Counter()  # of a function, and those that it makes into C
 _stopped: dict[object, float] = {}  # the time of each clock, once they stand still
 _monotonic, _clock_gettime = time.monotonic, time.clock_gettime
+_event_wait = threading.Event.wait
 
 
 def monotonic() -> float:
@@ -45,6 +46,12 @@ def monotonic_ns() -> int:
 
 def clock_gettime(clock: int) -> float:
     return _stopped.setdefault(clock, _clock_gettime(clock)) if _stopped else _clock_gettime(clock)
+
+
+def event_wait(event: threading.Event, timeout: float | None = None) -> bool:
+    """`Event.wait`, whose timeout stops with the clocks. Periodic threads use it as their timer."""
+    is_set = _event_wait(event, timeout)
+    return _event_wait(event) if _stopped and timeout and not is_set else is_set
 
 
 class Loop(uvloop.Loop):
@@ -92,9 +99,11 @@ def _report(file: Path, *, count: bool) -> None:
 def main(report: str, _flag: str, module: str, *arguments: str) -> None:
     vars(time).update(monotonic=monotonic, monotonic_ns=monotonic_ns, clock_gettime=clock_gettime)
     vars(uvloop).update(Loop=Loop)
+    threading.Event.wait = event_wait  # type: ignore[method-assign,assignment]
     threading.setprofile(_count)
-    signal.signal(signal.SIGUSR1, lambda *_: _report(Path(report), count=True))
-    signal.signal(signal.SIGUSR2, lambda *_: _report(Path(report), count=False))
+    file = Path(report)
+    signal.signal(signal.SIGUSR1, lambda *_: _report(file, count=True))
+    signal.signal(signal.SIGUSR2, lambda *_: _report(file, count=False))
     sys.path[0] = str(Path(__file__).resolve().parents[2])
     sys.argv = [module, *arguments]
     runpy.run_module(module, run_name="__main__", alter_sys=True)
