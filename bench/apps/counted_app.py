@@ -11,8 +11,9 @@ import uvloop
 
 from agentnode import Agent, Context
 from bench.apps.agent_work import STEPS, think
-from coord.client import Client
+from coord.client import Client, TaskSpec
 
+_BATCH = 32
 _SESSION_TTL_MS = 600_000
 
 agent = Agent(queue="counted")
@@ -32,9 +33,22 @@ async def _run(number: int, size: int, steps: int) -> None:
         raise RuntimeError(f"run {number} returned a wrong result")
 
 
+async def _batch(client: Client, size: int) -> None:
+    await client.tasks.submit_many([TaskSpec("batch", b"x" * size) for _ in range(_BATCH)])
+    tasks = await client.tasks.claim(["batch"], max_tasks=_BATCH)
+    if len(tasks) != _BATCH:
+        raise RuntimeError(f"claimed {len(tasks)} tasks instead of {_BATCH}")
+    await client.tasks.complete_many([(task, b"done") for task in tasks])
+
+
 async def _carry_out(client: Client, operation: str, size: int, numbers: range) -> None:
     if operation == "write":
         await client.kv.put("counted", b"x" * size)
+    elif operation == "lock":
+        async with client.locks.lock("counted"):
+            pass
+    elif operation == "batch":
+        await _batch(client, size)
     elif len(numbers) == 1:
         await _run(numbers[0], size, STEPS if operation == "run" else 0)
     else:

@@ -1,2 +1,2 @@
-"""The work of a step and of a write, counted instead of timed, so that a busy machine gives the
-same figures as an idle one."""
+"""The work of the basic operations, counted instead of timed, so that a busy machine gives the same
+figures as an idle one."""

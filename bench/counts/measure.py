@@ -11,9 +11,10 @@ import json
 import os
 import re
 import signal
+import statistics
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -39,24 +40,37 @@ _SETTINGS: Final[dict[str, str | int]] = {"log_level": "warning", "election_time
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """`rounds` times `in_flight` operations. A run has ten steps, and a task has none."""
+    """A sample is `rounds` times `in_flight` operations. A run has ten steps, and a task has none.
+
+    The counts are the medians of `samples` samples, because the order in which the processes
+    happen to run changes a few calls now and then.
+    """
 
     label: str
     operation: str
     size: int
     in_flight: int
     rounds: int
+    samples: int = 1
+
+    @property
+    def roles(self) -> tuple[str, ...]:
+        """The roles that take part in the work."""
+        worker = ("worker",) if self.operation in {"task", "run"} else ()
+        return ("caller", *worker, "leader", "follower")
 
     @property
     def units(self) -> int:
-        """The number of writes, tasks or steps."""
+        """The number of writes, locks, tasks, batches or steps in a sample."""
         return self.in_flight * self.rounds * (STEPS if self.operation == "run" else 1)
 
 
 WORKS: Final = {
-    "write": Work("one write", "write", 100, 1, 100),
-    "task": Work("one task without steps", "task", 100, 1, 20),
-    "step": Work("a step of one run", "run", 100, 1, 10),
+    "write": Work("one write", "write", 100, 1, 32, samples=5),
+    "lock": Work("one lock and unlock", "lock", 100, 1, 16, samples=5),
+    "task": Work("one task without steps", "task", 100, 1, 8, samples=5),
+    "batch": Work("one batch of 32 tasks", "batch", 100, 1, 2, samples=5),
+    "step": Work("a step of one run", "run", 100, 1, 4, samples=5),
     "steps": Work("a step of 64 runs", "run", 100, 64, 2),
     "large": Work("a 32 KB step of 64 runs", "run", 32_768, 64, 1),
 }
@@ -105,6 +119,16 @@ class Counted:
         """Return the counts of each role."""
         self.carry_out(work, 1)
         self.take(1)
+        samples = [self._sample(work) for _ in range(work.samples)]
+        return {
+            role: Counts(
+                _medians([sample[role].functions for sample in samples]),
+                _medians([sample[role].totals for sample in samples]),
+            )
+            for role in self.roles
+        }
+
+    def _sample(self, work: Work) -> dict[str, Counts]:
         self.carry_out(work, work.rounds)
         found = self.take(work.units)
         nodes = sorted(found.keys() - _CLIENTS, key=lambda name: found[name].figures()["calls"])
@@ -114,8 +138,9 @@ class Counted:
     def cpu_us(self, work: Work) -> dict[str, float]:
         """Return the CPU time of each role. Call it after `count`."""
         self.take(1, signal.SIGUSR2)
-        self.carry_out(work, work.rounds * _TIMED_ROUNDS)
-        found = self.take(work.units * _TIMED_ROUNDS)
+        samples = work.samples * _TIMED_ROUNDS
+        self.carry_out(work, work.rounds * samples)
+        found = self.take(work.units * samples)
         return {role: found[name].totals["cpu_us"] for role, name in self.roles.items()}
 
     def system_calls(self, work: Work) -> dict[str, dict[str, float]]:
@@ -124,9 +149,10 @@ class Counted:
         with ExitStack() as stack:
             for role, file in files.items():
                 stack.enter_context(_traced(self.pids[self.roles[role]], file))
-            self.carry_out(work, work.rounds)
+            self.carry_out(work, work.rounds * work.samples)
+        units = work.units * work.samples
         return {
-            role: {name: int(count) / work.units for count, name in _ROW.findall(file.read_text())}
+            role: {name: int(count) / units for count, name in _ROW.findall(file.read_text())}
             for role, file in files.items()
         }
 
@@ -141,6 +167,11 @@ class Counted:
                 {key: (now - before.get(key, 0)) / units for key, now in report["totals"].items()},
             )
         return found
+
+
+def _medians(samples: Sequence[Mapping[str, float]]) -> dict[str, float]:
+    names = sorted({name for sample in samples for name in sample})
+    return {name: statistics.median(one.get(name, 0) for one in samples) for name in names}
 
 
 @contextmanager

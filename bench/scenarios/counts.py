@@ -1,5 +1,4 @@
-"""The function calls, log entries and messages of a write, a task and a step: see
-`bench.counts`."""
+"""The function calls, log entries and messages of the basic operations: see `bench.counts`."""
 
 from __future__ import annotations
 
@@ -17,13 +16,13 @@ def _counts(bench: Bench, system: System) -> Mapping[str, Metrics]:
             f"{work.label}: {role}": counts.figures()
             for work in WORKS.values()
             for role, counts in running.count(work).items()
-            if (work.operation, role) != ("write", "worker")
+            if role in work.roles
         }
 
 
 SCENARIO = Scenario(
     "counts",
-    "Work for each write, task and step",
+    "Work for each write, lock, task, batch and step",
     "calls",
     "function calls",
     ("entries", "syncs", "peer_messages", "grpc_messages", "sleeps"),
