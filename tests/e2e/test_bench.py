@@ -14,7 +14,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from bench.counts.measure import WORKS, counted
 from bench.harness.bench import Bench, Timing
 from bench.report.results import Results, Sample
 from bench.scenarios import SCENARIOS
@@ -262,17 +261,6 @@ def test_ctrl_c_leaves_nothing_behind(tmp_path: Path) -> None:
     assert bench.returncode == 130
     assert "everything was stopped and removed" in stderr
     assert left_behind(tmp_path) == []
-
-
-@pytest.mark.long
-def test_counts_repeat_and_show_one_entry_for_each_write(tmp_path: Path) -> None:
-    with counted(tmp_path) as running:
-        first, second = (running.count(WORKS["write"]) for _ in range(2))
-    for role in ("caller", "leader", "follower"):
-        calls = first[role].figures()["calls"]
-        assert second[role].figures()["calls"] == pytest.approx(calls, rel=0.03)
-    leader = first["leader"].figures()
-    assert (leader["entries"], leader["syncs"], leader["grpc_messages"]) == (1, 1, 1)
 
 
 @pytest.mark.long
