@@ -87,7 +87,7 @@ EPILOG = (
     + "; quick: "
     + ", ".join(QUICK)
     + ". Exit code 0: everything was measured (peers that are not installed are reported as not "
-    "run); 1: a measurement failed; 2: wrong usage."
+    "run), even if a target is not met; 1: a measurement failed; 2: wrong usage."
 )
 
 

@@ -43,7 +43,8 @@ def show(
     findings: Sequence[Finding],
     console: Console,
 ) -> None:
-    """Print one table for each scenario, then the targets, and then the configuration."""
+    """Print one table for each scenario, the targets and the configuration. The verdict on the
+    targets comes last, where it stays on the screen."""
     for scenario, rows in results.all_rows(scenarios):
         console.print()
         console.print(scenario_table(scenario, rows))
@@ -60,18 +61,31 @@ def show(
     console.print(f"  machine: {machine(results)}", soft_wrap=True)
     for command in results.commands:
         console.print(f"  reproduce: {command}", soft_wrap=True)
+    _show_verdict([one for one in findings if one.met is not None], console)
+
+
+def _show_verdict(measured: Sequence[Finding], console: Console) -> None:
+    missed = [one for one in measured if not one.met]
+    if missed:
+        console.print(f"\nTargets: {len(missed)} of {len(measured)} NOT MET", style="bold red")
+    elif measured:
+        console.print(f"\nTargets: {len(measured)} of {len(measured)} met", style="bold green")
+    for one in missed:
+        line = f"  {one.text}: {one.shown}, goal {one.goal}"
+        console.print(line, style="red", markup=False, highlight=False, soft_wrap=True)
 
 
 def targets_table(findings: Sequence[Finding]) -> Table:
     """Return a table of the targets that were measured."""
     table = Table(title="Targets", title_justify="left", title_style="bold")
-    for heading in ("", "target", "goal", "measured", ""):
+    for heading in ("", "target", "goal", "measured", "", "aim"):
         table.add_column(heading)
     for one in findings:
         if one.met is not None:
             style = "green" if one.met else "red"
             number_of = str(one.target or "")
-            table.add_row(number_of, one.text, one.goal, one.shown, f"[{style}]{one.verdict}[/]")
+            verdict = f"[{style}]{one.verdict}[/]"
+            table.add_row(number_of, one.text, one.goal, one.shown, verdict, one.aim)
     return table
 
 

@@ -48,11 +48,32 @@ def test_a_run_that_measured_nothing_of_a_target_says_so() -> None:
 
 
 def test_ratios_and_values_are_held_against_their_bounds() -> None:
-    met = (cycle("coord", 3_600, p99_ms=10.0), cycle("etcd", 400), cycle("postgres", 900))
+    met = (cycle("coord", 1_000, p99_ms=100.0), cycle("etcd", 400), cycle("postgres", 800))
     assert verdicts(1, *met) == [True, True, True]
-    missed = (cycle("coord", 3_599, p99_ms=10.1), cycle("etcd", 400), cycle("postgres", 900))
+    missed = (cycle("coord", 999, p99_ms=100.1), cycle("etcd", 400), cycle("postgres", 800))
     assert verdicts(1, *missed) == [False, False, False]
     assert verdicts(1, cycle("coord", 2_100)) == [None, None, True]
+
+
+@pytest.mark.parametrize(
+    ("per_second", "ending"),
+    [
+        (1_200, ["Targets: 2 of 2 met"]),
+        (
+            800,
+            [
+                "Targets: 1 of 2 NOT MET",
+                "  Task cycle, 1 task a call: against etcd's: 2 x, goal >= 2.50 x",
+            ],
+        ),
+    ],
+)
+def test_the_output_ends_with_the_verdict(per_second: int, ending: list[str]) -> None:
+    out = io.StringIO()
+    results = results_of(cycle("coord", per_second), cycle("etcd", 400))
+    Report().make(results, Console(file=out, width=150))
+    assert out.getvalue().splitlines()[-len(ending) :] == ending
+    assert ">= 9 x" in out.getvalue()  # the aim
 
 
 def test_less_is_better_where_latency_is_compared() -> None:
@@ -60,7 +81,7 @@ def test_less_is_better_where_latency_is_compared() -> None:
         return Sample("lock", LOCK_SERIAL.label, system, 1, {"p50_ms": p50_ms})
 
     assert verdicts(5, lock("coord", 0.9), lock("etcd", 1.8)) == [None, True]
-    assert verdicts(5, lock("coord", 1.8), lock("etcd", 0.9)) == [None, False]
+    assert verdicts(5, lock("coord", 2.7), lock("etcd", 0.9)) == [None, False]
 
 
 def test_end_to_end_compares_the_best_of_each() -> None:
@@ -98,7 +119,7 @@ def test_sustained_counts_at_its_full_length_only() -> None:
         return Sample("sustained", "x", "coord", 1, SUSTAINED | changed)
 
     assert verdicts(9, run()) == [True, True, True]
-    assert verdicts(9, run(drained_worst_s=11, memory_end_of_middle=1.2)) == [True, False, False]
+    assert verdicts(9, run(drained_worst_s=36, memory_end_of_middle=1.2)) == [True, False, False]
     assert verdicts(9, run(seconds=60)) == [None, None, None]
     assert verdicts(9, run(rate=300)) == [None, None, None]
 
@@ -140,7 +161,7 @@ def test_everything_is_written_and_can_be_put_together_again(tmp_path: Path) -> 
     report.make(both, Console(file=out, width=150))
     assert "not met" not in out.getvalue()
     found = json.loads((tmp_path / "c.json").read_text())["targets"]
-    [ratio] = [one for one in found if (one["target"], one["goal"]) == (1, ">= 9 x")]
+    [ratio] = [one for one in found if (one["target"], one["aim"]) == (1, ">= 9 x")]
     assert (ratio["measured"], ratio["met"]) == (9.0, True)
     page = (tmp_path / "docs/page.md").read_text()
     assert "](img/b.svg)" in page
@@ -210,6 +231,6 @@ def test_failover_is_judged_by_a_hundred_kills(kills: int, worst_ms: int, met: b
 
 def test_reads_with_a_lease_are_compared_with_those_of_etcd() -> None:
     etcd = Sample("unary", UNARY, "etcd", 1, {"per_second": 100.0})
-    for rate, met in ((50.0, True), (49.0, False)):
+    for rate, met in ((16.0, True), (15.0, False)):
         leased = Sample("unary", UNARY_LEASED, "coord", 1, {"per_second": rate})
         assert verdict_on("leader lease", etcd, leased) is met

@@ -23,7 +23,7 @@ async def test_a_handler_is_measured_in_both_modes(handler, monkeypatch) -> None
 
 
 def test_a_slower_strict_step_misses_its_target() -> None:
-    ratios = dict(zip(ROWS, (0.9, 1.0, 1.1, 0.5), strict=True))
+    ratios = dict(zip(ROWS, (1.2, 1.0, 1.4, 0.5), strict=True))
     samples = [Sample(NAME, row, "coord", 0, {"of_default": one}) for row, one in ratios.items()]
     findings = judge(Figures(Results([], {}, samples=samples), (SCENARIO,)))
     assert [one.met for one in findings if one.met is not None] == [True, True, False, True]
