@@ -45,7 +45,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
             known = ", ".join(budgets.BUDGETED)
             parser.error(f"work {min(unbudgeted)!r} has no budget: choose from {known}")
         if options.top or options.cpu or options.system_calls:
-            parser.error("--top, --cpu and --system-calls do not go with --check or --update")
+            parser.error("--check and --update cannot be used with --top, --cpu or --system-calls")
     if options.update is not None:
         options.update = " ".join(options.update.split())
         # A single word is probably the name of a work, or the placeholder.

@@ -25,9 +25,16 @@ from tests.support.suite import ROOT
 # Every test depends on these.
 _GLOBAL = (
     *("pyproject.toml", "constraints.txt", "setup.py", "tests/conftest.py"),
+    *(f"tests/support/{one}.py" for one in ("references", "stalls", "virtual_time")),
     *("tests/support/suite/", "coord/common/moved.py", "coord/core/base/levels.py"),
 )
-_ALWAYS = "tests/architecture/"
+# These check the whole tree, or that the tests and files which a page or a mutant names exist.
+_ALWAYS = (
+    "tests/architecture/",
+    "tests/unit/scripts/test_mutate.py",
+    *(f"tests/unit/docs/test_{one}.py" for one in ("how_coord_is_tested", "links")),
+    *(f"tests/unit/docs/test_{one}.py" for one in ("raft_safety", "replication")),
+)
 # These have programs that tests run, and that may use anything.
 _PROGRAMS = ("docs", "examples", "scripts", "deploy", "README.md")
 _PATHS = (*_PROGRAMS, "clients", "proto", ".ci", "mkdocs.yml")

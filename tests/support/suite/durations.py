@@ -112,6 +112,7 @@ class Summary:
                 yellow=True,
             )
 
+    @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session):
         if session.config.option.record_durations and session.exitstatus == pytest.ExitCode.OK:
             rows = (

@@ -8,6 +8,8 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import time
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -18,6 +20,7 @@ from tests.support.suite import ROOT
 
 _VARIABLE = "TEST_GROUP"
 _TESTS = ROOT / "tests"
+_CLEANUP_S = 60
 _own = os.environ.pop(_VARIABLE, None)  # a test may start another pytest
 
 
@@ -28,7 +31,7 @@ class Group:
     workers: int
     patterns: str
     after: str = ""
-    spec: str = ""  # further options of execnet
+    nice: int = 0
 
 
 GROUPS = {
@@ -41,7 +44,7 @@ GROUPS = {
         " unit/storage/wal unit/workflow unit/chaos/test_broken.py unit/chaos/test_checker*.py"
         " unit/chaos/test_sim_*.py unit/replication/test_engine_*.py"
         " unit/replication/test_filter_*.py",
-        spec="//nice=10//env:PYTEST_TIMEOUT=900",
+        nice=10,
     ),
     # No other process imports the agent frameworks.
     "adapters": Group(1, "adapters"),
@@ -82,17 +85,20 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
         return
     interactive = option.usepdb or option.trace or option.capture == "no" or option.collectonly
     whole = [Path(argument).absolute() for argument in config.args] == [_TESTS]
-    if interactive or option.numprocesses is not None or option.tx or not whole:
+    # With --last-failed, the groups without a failure would run all of their tests.
+    chosen = option.numprocesses is not None or option.tx or config.getoption("lf", False)
+    if interactive or chosen or not whole:
         return
     option.dist, option.loadscopereorder = "loadfile", False  # `durations` orders the files
     option.maxworkerrestart = "0"  # xdist would repeat the test that has crashed its worker
     option.tx = [
-        f"{group.workers}*popen//env:{_VARIABLE}={name}{group.spec}"
+        f"{group.workers}*popen//env:{_VARIABLE}={name}"
+        + (f"//nice={group.nice}//env:PYTEST_TIMEOUT=900" if group.nice else "")
         for name, group in GROUPS.items()
     ]
+    # The workers get the environment that scripts/test sets.
     if not option.long:
-        os.environ.setdefault("PYTHONHASHSEED", "0")  # the order of sets
-    # The tests start thousands of processes. Without a cache, each compiles all that it imports.
+        os.environ.setdefault("PYTHONHASHSEED", "0")
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     os.environ.setdefault("PYTHONPYCACHEPREFIX", str(Path(sys.prefix, "bytecode")))
 
@@ -109,7 +115,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log):
     if not uses_groups(config):
         return None
     signal.signal(signal.SIGTERM, _interrupt)
-    return GroupScheduling(config, log)
+    scheduler = GroupScheduling(config, log)
+    config.pluginmanager.register(scheduler)
+    return scheduler
 
 
 def _interrupt(*_: object) -> None:
@@ -131,6 +139,7 @@ class GroupScheduling:
         self._groups = {name: LoadFileScheduling(config, log) for name in GROUPS}
         self._waiting = set(GROUPS)
         self._counts: dict[str, int] = {}
+        self._completed = 0
         for name, scheduler in self._groups.items():
             scheduler.numnodes = GROUPS[name].workers
 
@@ -148,7 +157,7 @@ class GroupScheduling:
 
     @property
     def tests_finished(self) -> bool:
-        return all(map(self._has_finished, GROUPS))
+        return not self._waiting and all(one.tests_finished for one in self._groups.values())
 
     def add_node(self, node) -> None:
         self._of(node).add_node(node)
@@ -169,13 +178,29 @@ class GroupScheduling:
 
     def mark_test_complete(self, node, index: int, duration: float = 0) -> None:
         self._of(node).mark_test_complete(node, index, duration)
+        self._completed += 1
         self.schedule()
 
     def remove_node(self, node) -> str | None:
         return self._of(node).remove_node(node)
 
+    def pytest_keyboard_interrupt(self) -> None:
+        """Wait for the workers to clean up, which xdist would cut short after five seconds."""
+        deadline = time.monotonic() + _CLEANUP_S
+        for node in self.nodes:
+            with suppress(Exception):  # execnet's errors for a timeout or a dead worker
+                node.channel.waitclose(max(0, deadline - time.monotonic()))
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """If a worker dies outside a test, xdist ends the run without counting a failure."""
+        is_complete = not self._waiting and self._completed == session.testscollected
+        passing = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+        if not is_complete and session.exitstatus in passing:
+            session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
+            print("\nFAILED: a worker has crashed, so not all tests have run.")
+
     def _of(self, node):
         return self._groups[node.gateway.spec.env[_VARIABLE]]
 
     def _has_finished(self, name: str) -> bool:
-        return name not in self._waiting and self._groups[name].tests_finished
+        return name not in self._waiting and not self._groups[name].has_pending

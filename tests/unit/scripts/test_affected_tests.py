@@ -37,6 +37,8 @@ def test_the_bug_of_every_mutant_selects_the_tests_that_catch_it():
             "unit/storage/wal/test_vote.py",
         ),
         ("tests/e2e/conftest.py", "e2e/test_membership.py", "unit/core/test_topics.py"),
+        ("CONTRIBUTING.md", "unit/docs/test_links.py", "unit/core/test_topics.py"),
+        ("tests/e2e/test_tour.py", "unit/scripts/test_mutate.py", "e2e/test_membership.py"),
         (".ci/run", "unit/scripts/test_ci_script.py", "unit/core/test_topics.py"),
     ],
 )

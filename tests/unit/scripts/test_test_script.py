@@ -42,7 +42,7 @@ def test_long(): ...
 ENDLESS = """
 import os, time
 def test_endless(request):
-    request.addfinalizer(lambda: open("cleaned", "w").close())
+    request.addfinalizer(lambda: time.sleep(6) or open("cleaned", "w").close())  # xdist allows 5 s
     open("running", "w").close()
     time.sleep(600)
 """
@@ -134,12 +134,27 @@ def test_each_group_has_its_own_workers_and_any_failure_fails_the_run(clone):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("option", "body"), [("", "os._exit(0)"), ("-x", "assert False")])
-def test_a_crashed_worker_or_an_early_stop_ends_the_run(clone, option, body):
-    write(clone, {"tests/e2e/test_it.py": f"import os\ndef test_bad(): {body}\n{THREE}"})
+@pytest.mark.parametrize(
+    ("option", "code", "shown"),
+    [
+        ("", "def test_bad(): os._exit(0)", "FAILED tests/e2e/test_it.py::test_bad"),
+        ("", "os._exit(0)", "crashed"),
+        ("-x", "def test_bad(): assert False", "FAILED tests/e2e/test_it.py::test_bad"),
+    ],
+)
+def test_a_crashed_worker_or_an_early_stop_fails_the_run(clone, option, code, shown):
+    write(clone, {"tests/e2e/test_it.py": f"import os\n{code}\n{THREE}"})
     done = run(clone, f"scripts/test {option}")
-    assert done.returncode in {pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED}
-    assert "FAILED tests/e2e/test_it.py::test_bad" in done.stdout
+    assert done.returncode in {1, 2, 3}
+    assert shown in done.stdout
+
+
+@pytest.mark.slow
+def test_last_failed_repeats_a_slow_test_and_nothing_else(clone):
+    write(clone, {"tests/e2e/test_it.py": THREE.replace("slow(): ...", "slow(): assert False")})
+    run(clone, f"{PYTEST} tests/e2e/test_it.py")
+    run(clone, f"{PYTEST} --last-failed")
+    assert set(ran(clone)) == {"e2e::slow"}
 
 
 @pytest.mark.slow
@@ -151,8 +166,7 @@ def test_a_group_waits_for_the_one_before_it_and_a_slower_file_is_named(clone):
     assert "slower than recorded: tests/e2e/test_it.py took" in done.stdout, done.stdout
     assert re.search(r" 3\.\d tests/e2e/test_it.py\n", (clone / "tests/durations.txt").read_text())
     order = (clone / "ran").read_text()
-    cluster_test = order.index("e2e/test_it.py::test_a")
-    assert cluster_test < min(order.index("integration/"), order.index("new/"))
+    assert order.rindex("e2e/") < min(order.index("integration/"), order.index("new/"))
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Type checkers know the arguments and the results of task functions."""
+"""Type checkers know the arguments and the results of the task functions of `agentnode.Agent`."""
 
 from __future__ import annotations
 
