@@ -1,14 +1,19 @@
 """`scripts/example fixer` on a user's repository, with a mock of an OpenAI-compatible API."""
 
+import io
 import json
+import os
 import subprocess
 import sys
 import threading
+from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from unittest.mock import patch
 
 import pytest
 
 from examples.fixer.__main__ import main
+from examples.playground import playground
 from tests.support.repositories import ROOT, git, git_environment
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -51,27 +56,27 @@ def api():
         server.shutdown()
 
 
-def run_fixer(folder, api, key=KEY, reply="y"):
+def arguments_for(folder, api):
+    """Create a project with a failing test, and return the arguments that fix it."""
     (project := folder / "my project").mkdir()
     (project / "answer.txt").write_bytes(b"caf\xe9\r\n41\r\n")
     (project / ".gitignore").write_text("*.log\n")
     for command in ("init", "add .", "commit -m Begin"):
         git(project, *command.split())
     options = ["--base-url", f"http://127.0.0.1:{api.server_port}/v1", "--model", "mock"]
-    options += ["--test", "grep 42 answer.txt", "--out", "fixed"]
-    return subprocess.run(
-        [sys.executable, "-m", "examples", "fixer", project.name, *options],
-        cwd=folder,
-        env=git_environment() | {"PYTHONPATH": str(ROOT), "OPENAI_API_KEY": key},
-        input=reply,
+    return [project.name, *options, "--test", "grep 42 answer.txt", "--out", "fixed"]
+
+
+def test_a_model_fixes_a_git_repository(tmp_path, api):
+    done = subprocess.run(
+        [sys.executable, "-m", "examples", "fixer", *arguments_for(tmp_path, api)],
+        cwd=tmp_path,
+        env=git_environment() | {"PYTHONPATH": str(ROOT), "OPENAI_API_KEY": KEY},
+        input="y",
         capture_output=True,
         text=True,
         check=False,
     )
-
-
-def test_a_model_fixes_a_git_repository(tmp_path, api):
-    done = run_fixer(tmp_path, api)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "\n+42" in done.stdout
     assert "\x1b" not in done.stdout
@@ -90,17 +95,20 @@ def test_a_model_fixes_a_git_repository(tmp_path, api):
 
 
 @pytest.mark.parametrize(
-    ("options", "words"),
-    [
-        ({"reply": ""}, "not approved"),
-        ({"key": "wrong"}, "the model's name and OPENAI_API_KEY"),
-    ],
+    ("key", "reply", "words"),
+    [(KEY, "", "not approved"), ("wrong", "y", "the model's name and OPENAI_API_KEY")],
 )
-def test_nothing_is_delivered_without_an_approved_fix(tmp_path, api, options, words):
-    done = run_fixer(tmp_path, api, **options)
-    assert done.returncode == 1
-    assert words in done.stdout + done.stderr
-    assert "Traceback" not in done.stderr
+def test_nothing_is_delivered_without_an_approved_fix(
+    tmp_path, api, monkeypatch, capfd, key, reply, words
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("sys.stdin", io.StringIO(reply))
+    monkeypatch.setattr("examples.fixer.__main__.playground", partial(playground, nodes=1))
+    with patch.dict(os.environ, git_environment() | {"OPENAI_API_KEY": key}):
+        assert main(arguments_for(tmp_path, api)) == 1
+    out, err = capfd.readouterr()
+    assert words in out + err
+    assert "Traceback" not in err
     assert not (tmp_path / "fixed").exists()
 
 
