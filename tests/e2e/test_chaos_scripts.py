@@ -75,11 +75,20 @@ def test_no_two_scripts_overlap(tmp_path: Path, ways: int) -> None:
     assert figures["stale_tokens_rejected"] == 0
 
 
-def test_the_stale_tokens_of_frozen_workers_are_rejected(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("others", "ways"),
+    [
+        pytest.param(" --nodes 1", 0, id="alone"),
+        pytest.param(f",{FAULTS}", 1, id="mixed", marks=[pytest.mark.long, pytest.mark.gate]),
+    ],
+)
+def test_the_stale_tokens_of_frozen_workers_are_rejected(
+    tmp_path: Path, others: str, ways: int
+) -> None:
     def is_enough(result: CheckResult) -> bool:
-        return faults_hit(result, 1) and bool(ways_hit(result, "freeze"))
+        return faults_hit(result, ways) and bool(ways_hit(result, "freeze"))
 
-    figures = run_until(tmp_path, f"--nemesis agent-zombie:one,{FAULTS} --hold 6:7", is_enough)
+    figures = run_until(tmp_path, f"--hold 6:7 --nemesis agent-zombie:one{others}", is_enough)
     rejected = figures["stale_tokens_rejected"]
     assert 0 < rejected <= figures["overlaps_of_frozen_holders"]
     report = (tmp_path / "out" / "report.html").read_text(encoding="utf-8")
