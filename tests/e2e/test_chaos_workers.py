@@ -77,7 +77,7 @@ def test_a_correct_worker_survives_every_default_fault(tmp_path: Path) -> None:
 
 def test_parked_dead_and_stuck_runs_are_reported(tmp_path: Path) -> None:
     options = ("--nemesis", "none", "--duration", "1", "--drain", "12", "--check", "true")
-    run = shop(tmp_path, "unlucky", *options)
+    run = shop(tmp_path, "unlucky", *options, "--replicas", "1")
     code, printed = run.wait()
     assert (code, verdicts(run)) == (
         1,

@@ -18,7 +18,6 @@ import pytest
 from coord.client import Client, NotFoundError
 from coord.client.transport.errors import FailedPreconditionError, IndefiniteError
 from coord.localcluster import LocalCluster
-from coord.localcluster.processes import ProcessState
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.faults import (
     STEADY,
@@ -107,7 +106,7 @@ async def removed(client: Client, node_id: str) -> None:
 async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     cluster: LocalCluster,
 ) -> None:
-    load = AcknowledgedLoad(endpoints(cluster))
+    load = AcknowledgedLoad(endpoints(cluster), workers=2, pause_s=0.1)
     load.start()
     client = Client(endpoints(cluster), name="operator", timeout_ms=60_000)
     with ExitStack() as stack:
@@ -133,17 +132,12 @@ async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
 
             await lead(cluster, last)
             await removed(client, last)
-            await eventually(lambda: not alive(cluster, last), 60, "it has stopped")
+            await eventually(lambda: last not in cluster.pids, 60, "it has stopped")
             assert await voters(client) == sorted({leader, other, "n4", "n5"})
             await acknowledged_more(load, 20)
             await load.stop()
             assert await losses(endpoints(cluster), load.memory) == []
             await same_digests(client, 4)
-
-
-def alive(cluster: LocalCluster, node_id: str) -> bool:
-    states = {node.node_id: node.state for node in cluster.status()}
-    return states[node_id] is ProcessState.RUNNING
 
 
 async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalCluster) -> None:
