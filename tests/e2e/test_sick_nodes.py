@@ -16,7 +16,6 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
 DAY_MS = 86_400_000
-RUNS = 1_000
 
 
 @pytest.fixture
@@ -99,16 +98,19 @@ async def test_a_wrong_clock_destroys_nothing(cluster):
         assert has(await doctor(cluster), "ok alarms")
 
 
-async def test_runs_in_flight_pay_once_through_one_fault_after_another(cluster, tmp_path):
+@pytest.mark.parametrize(
+    "runs", [200, pytest.param(1_000, marks=[pytest.mark.long, pytest.mark.gate])]
+)
+async def test_runs_in_flight_pay_once_through_one_fault_after_another(cluster, tmp_path, runs):
     (ledger := tmp_path / "ledger").touch()
     access = {"COORD_ENDPOINTS": cluster.endpoints, "COORD_CREDENTIALS": str(admin_file(cluster))}
     program = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.support.held_payments", ledger, str(RUNS)),
+        *(sys.executable, "-m", "tests.support.held_payments", ledger, str(runs)),
         stdin=asyncio.subprocess.PIPE,
         env=os.environ | access,
     )
     try:
-        await eventually(lambda: len(ledger.read_text().split()) >= RUNS, 120)
+        await eventually(lambda: len(ledger.read_text().split()) >= runs, 120)
         slow = await until(cluster.leader, bool)
         await cluster.hardware.set(slow, sync_delay_ms=400, wall_ahead_ms=40 * DAY_MS)
         await until_logged(cluster, slow, "DISK_SLOW")
@@ -127,7 +129,7 @@ async def test_runs_in_flight_pay_once_through_one_fault_after_another(cluster, 
         if program.returncode is None:
             program.kill()
             await program.wait()
-    assert sorted(map(int, ledger.read_text().split())) == list(range(RUNS))
+    assert sorted(map(int, ledger.read_text().split())) == list(range(runs))
 
     await cluster.hardware.heal()
     await cluster.network.unblock_client_port(blocked)
