@@ -27,6 +27,7 @@ PAUSE_S = 0.2  # nodes are to start beside this load
 WORKFLOW = read_text(
     "name: churn\nnodes:\n  one: {queue: flows}\n  two: {queue: flows, after: [one]}"
 )
+_compiled: set[Build] = set()
 
 
 @contextmanager
@@ -66,10 +67,11 @@ class MixedCluster:
         self.level = build.level  # the feature level at which the cluster starts
         self.builds: dict[str, Build] = {}
         try:
-            # Importing the node first saves each of the three from compiling it.
-            node = "coord.node.serve" if build.level else "coord.serve"
             before = "" if build.level else _WITHOUT_SETSID
-            build.run("-c", f"{before}import {node}; from coord.localcluster import *; {made}.up()")
+            if size > 1 and build not in _compiled:  # or each node would compile its modules
+                before += "import coord.node.serve; " if build.level else "import coord.serve; "
+                _compiled.add(build)
+            build.run("-c", f"{before}from coord.localcluster import *; {made}.up()")
             self._note(*cluster.node_ids, build=build)
         except BaseException:
             cluster.down(grace_ms=0)

@@ -5,10 +5,9 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import tarfile
+from contextlib import suppress
 from dataclasses import dataclass
 from importlib.metadata import version
-from io import BytesIO
 from pathlib import Path
 
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -28,6 +27,7 @@ _RELEASED = (
 OLD_COMMITS = {commit: level for _, commit, level in _RELEASED}
 RELEASES = {name: commit for name, commit, _ in _RELEASED}
 SCENARIOS = "tests/scenario/core"
+_PACKAGES = ("coord", "agentnode")
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,16 +75,30 @@ def why_missing(commit: str) -> str:
     return ""
 
 
+def _share_bytecode(commit: str, folder: Path) -> None:
+    """Let all copies of a release use one bytecode cache, because compiling it takes seconds.
+
+    The cache is valid for each copy: git gives every file the time of the commit."""
+    if sys.pycache_prefix is None:
+        return
+    cache = Path(sys.pycache_prefix).absolute()
+    own = cache.joinpath(*folder.absolute().parts[1:])
+    own.mkdir(parents=True, exist_ok=True)
+    for package in _PACKAGES:
+        (shared := cache / "releases" / commit / package).mkdir(parents=True, exist_ok=True)
+        with suppress(FileExistsError):  # an earlier run has used the same temporary folder
+            (own / package).symlink_to(shared)
+
+
 def extract(commit: str, folder: Path) -> Build:
     """Put the build of a commit into `folder`. All but the first come with their scenarios."""
     paths = ("tests/support", SCENARIOS) if OLD_COMMITS[commit] else ()
-    ended = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", commit, "coord", "agentnode", *paths],
-        capture_output=True,
-        check=True,
+    archive = subprocess.check_output(["git", "archive", commit, *_PACKAGES, *paths], cwd=ROOT)
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(
+        ["tar", "-x", "--no-same-owner", "-f", "-"], input=archive, cwd=folder, check=True
     )
-    with tarfile.open(fileobj=BytesIO(ended.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+    _share_bytecode(commit, folder)
     # Without metadata, a release would find today's version. 0.2.0 called itself 0.1.0.
     (release,) = [name for name, one in RELEASES.items() if one == commit]
     own = "0.1.0" if release == "0.2.0" else release
