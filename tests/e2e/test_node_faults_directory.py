@@ -14,6 +14,7 @@ from coord.client import Client
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.node.node import EXIT_FATAL
+from tests.support.coord_command import bare_environment
 from tests.support.faults import (
     address_of,
     config_of,
@@ -46,7 +47,7 @@ async def serve_until_fatal(cluster: LocalCluster, victim: str) -> str:
     ended = await asyncio.to_thread(
         subprocess.run,
         node_command(config_of(cluster, victim)),
-        env=node_environment({}),
+        env=node_environment(bare_environment()),
         capture_output=True,
         text=True,
         timeout=60,

@@ -17,6 +17,7 @@ from coord.localcluster.launch import node_command, node_environment
 from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.node.node import EXIT_FATAL
 from coord.storage.wal import OsFileSystem, SnapshotStore
+from tests.support.coord_command import bare_environment
 from tests.support.faults import (
     STEADY,
     config_of,
@@ -61,7 +62,7 @@ def serve(config: Path) -> subprocess.CompletedProcess[str]:
     """Run a node that is to end by itself."""
     return subprocess.run(
         node_command(config),
-        env=node_environment({}),
+        env=node_environment(bare_environment()),
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,

@@ -6,7 +6,7 @@ import asyncio
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -16,6 +16,7 @@ from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.localcluster.ports import free_base_port
 from tests.support.acknowledged_load import AcknowledgedLoad
+from tests.support.coord_command import bare_environment
 from tests.support.waiting import eventually
 
 # A stalled machine causes no election with these settings. A leader that exits is still replaced
@@ -105,12 +106,12 @@ def config_of(cluster: LocalCluster, node_id: str) -> Path:
     return cluster.directory / node_id / "node.toml"
 
 
-def serve_refused(config: Path, environment: Mapping[str, str] | None = None) -> str:
+def serve_refused(config: Path) -> str:
     """Start a node that must refuse to start; its one line of complaint. AssertionError if it
     starts, ends well, or says more than that line."""
     ended = subprocess.run(
         node_command(config),
-        env=node_environment(environment or {}),
+        env=node_environment(bare_environment()),
         capture_output=True,
         text=True,
         timeout=60,
@@ -139,7 +140,7 @@ def own_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
             node_command(config),
             stdout=output,
             stderr=output,
-            env=node_environment({}),
+            env=node_environment(bare_environment()),
             start_new_session=True,  # like other nodes: Linux divides processor time by session
         )
         try:
@@ -158,7 +159,7 @@ def own_process(cluster: LocalCluster, node_id: str) -> Iterator[Path]:
             node_command(config_of(cluster, node_id)),
             stdout=output,
             stderr=output,
-            env=node_environment({}),
+            env=node_environment(bare_environment()),
             start_new_session=True,
         )
         try:
