@@ -6,7 +6,7 @@ nodes down. After a failure, the next test gets a new cluster.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -58,3 +58,12 @@ def default_cluster(
 def cluster(_steady_nodes: LocalCluster, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """A cluster whose leader changes only when the test causes it."""
     yield from _for_one_test(_steady_nodes, request.session)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None]:
+    """Run the files that use these clusters last, because idle nodes use CPU time too."""
+    yield
+    shared = {"_default_nodes", "_steady_nodes"}
+    users = {one.path for one in items if shared.intersection(getattr(one, "fixturenames", ()))}
+    items.sort(key=lambda one: one.path in users)
