@@ -521,19 +521,19 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "compensation": (first_commits_are_undone_first, "which has committed before", "workflows"),
 }
 # The search for each bug begins at the seed that showed it last. If a change of the product alters
-# the histories, the search only takes longer.
+# the histories, the search only takes longer. Then enter the seeds that `pytest -s` prints.
 FIRST = {
-    "filter": 3, "sync": 5, "own copy": 2, "second vote": 46, "drift": 3, "promises": 3,
-    "one member": 3, "learners": 3, "failed syncs": 24, "own batches": 3,
-    "effects": 6, "revocations": 6, "waiting claims": 8, "failures": 6, "nodes": 2,
-    "compensation": 63, "signals": 4, "late timers": 1, "limits": 3, "slots": 4,
-    "deduplication": 6, "confirmed ages": 3, "memory": 1, "dead connections": 2, "early joins": 3,
+    "filter": 3, "sync": 5, "own copy": 7, "second vote": 62, "late timers": 1, "drift": 5,
+    "promises": 3, "deduplication": 20, "confirmed ages": 3, "one member": 3, "learners": 5,
+    "memory": 1, "failed syncs": 26, "own batches": 3, "slots": 4, "limits": 3, "effects": 7,
+    "signals": 4, "revocations": 6, "waiting claims": 12, "dead connections": 3, "early joins": 33,
+    "failures": 6, "nodes": 2, "mailboxes": 1, "compensation": 71,
 }  # fmt: skip
 SEARCHED = 60
 
 # These bugs of replication show under rare schedules only. Their seeds run at level 0, whose
 # histories do not change with new rules.
-RARE = {"reads": 18, "undone changes": 203, "one change": 14}
+RARE = {"reads": 29, "undone changes": 260, "one change": 29}
 
 QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
 
@@ -551,7 +551,7 @@ def test_a_broken_promise_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -
     for seed in range(first, first + SEARCHED):
         failure = run_seed(seed, profile=profile, level=level).failure
         if failure is not None and words in failure:
-            print(f"found with seed {seed}")
+            print(f"{name} is found with seed {seed}")
             return
         seen.add(failure)
     pytest.fail(f"not found; instead: {seen}")
