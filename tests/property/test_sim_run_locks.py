@@ -61,6 +61,7 @@ BUGS = {
     "may still be working": (f"{STOPPING}.prolong", skipped),
     "is still awaited": (f"{STOPPING}.finish", skipped),
 }
+FIRST_SEEDS = {"may still be working": 4}  # that have shown the bug before, which saves time
 
 
 def plant(monkeypatch, violation):
@@ -76,7 +77,7 @@ def plant(monkeypatch, violation):
 def test_a_planted_bug_is_caught(violation, monkeypatch):
     plant(monkeypatch, violation)
     with pytest.raises(Violation, match=violation):  # noqa: PT012 - the first seed that finds it
-        for seed in range(20):
+        for seed in range(FIRST_SEEDS.get(violation, 0), 20):
             LockTrial(seed).run()
 
 

@@ -61,7 +61,7 @@ PLANTED: dict[str, tuple[Patch, str, int]] = {
     "lose_store": (no_peer_is_asked, "cannot read an acknowledged value", 1),
     "tear_value": (no_checksum, "read other bytes", 0),
     "damage_value": (no_checksum, "read other bytes", 0),
-    "disk_full": (full_counts_as_written, "lacks a value", 0),
+    "disk_full": (full_counts_as_written, "lacks a value", 3),
     "crash_before_store": (no_sync_before_snapshot, "lacks a value", 0),
     "crash_in_gc": (garbage_before_snapshot, "lacks a value", 0),
     "crash_in_transfer": (installed_before_values, "lacks a value", 2),
