@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from agentnode import Agent, Context, PermanentError, TaskFailedError
+from coord.common.terminal.imports import without_collections
 from tests.combination.world import Model
 from tests.support.deployments import checked_cluster
 from tests.support.extras import needs_extra
@@ -28,7 +29,8 @@ SAMPLE = {
 async def late_calls(name: str, guard: str, *, strict: bool) -> list:
     """Return the agent's model calls that ended after the next holder had begun."""
     needs_extra("langgraph", "openai-agents", "pydantic-ai")
-    from tests.combination import adapters
+    with without_collections():  # or every later full collection would scan the frameworks
+        from tests.combination import adapters
 
     agent, model = Agent(strict=strict), Model(lambda: round(cluster.now.timestamp() * 1_000))
     adapter, entries = adapters.ADAPTERS[name](SimpleNamespace(model=model)), []
