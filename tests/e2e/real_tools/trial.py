@@ -37,9 +37,12 @@ async def run_trial(
     planted_bug: str = "",
 ) -> Outcome:
     """The last worker runs the command `planted_bug` before each step."""
-    source, origin, ledger = folder / "source", folder / "origin.git", folder / "ledger"
-    create_repository(project, source)
-    git(folder, "clone", "-q", "--bare", "-c", "receive.autogc=false", str(source), str(origin))
+    origin, ledger = folder / "origin.git", folder / "ledger"
+    source = folder.parent / Path(project.archive).stem  # shared by the trials of a project
+    if not source.exists():
+        create_repository(project, source)
+    options = ("-q", "--bare", "--no-hardlinks", "-c", "receive.autogc=false")
+    git(folder, "clone", *options, str(source), str(origin))
     ledger.mkdir()
     set_owner(folder, USER_ID)
     paths = {"ORIGIN": origin, "LEDGER": ledger, "GIT_TRACE2_EVENT": ledger / "git-trace"}
