@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
+
+from coord.common import clock
 
 Answer = TypeVar("Answer")
 
@@ -14,10 +17,12 @@ async def eventually(
 ) -> None:
     """Return once `condition` holds; fail the test if it does not in time."""
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + timeout_s
+    began = loop.time()
     while not condition():
-        assert loop.time() < deadline, f"did not come true within {timeout_s} s: {what}"
-        await asyncio.sleep(0.005)
+        waited_s = loop.time() - began
+        assert waited_s < timeout_s, f"did not come true within {timeout_s} s: {what}"
+        # Polling every 5 ms costs 1 to 3 % of a core. Virtual durations must stay exact.
+        await asyncio.sleep(0.025 if waited_s > 1 and clock.now_s is time.monotonic else 0.005)
 
 
 async def once_accepted(
