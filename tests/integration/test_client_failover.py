@@ -26,6 +26,7 @@ def configs(directory: Path) -> list[ServerConfig]:
             listen=f"127.0.0.1:{ports[i - 1]}",
             data_dir=directory / f"n{i}",
             members=members,
+            bootstrap_wait_ms=0,
         )
         for i in (1, 2, 3)
     ]

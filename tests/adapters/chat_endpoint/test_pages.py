@@ -7,6 +7,8 @@ import os
 import subprocess
 from collections import Counter
 from contextlib import AsyncExitStack
+from contextvars import copy_context
+from functools import partial
 
 import pytest
 from starlette.applications import Starlette
@@ -22,6 +24,8 @@ from coord.integrations.chat import (
     chat_task,
     emit_reasoning,
 )
+from coord.security.channels import served_in_process
+from coord.testing.transport import InMemoryChannel
 from tests.support.asgi import served
 from tests.support.nodejs import NODE_DIR, needs_node
 from tests.support.pages import Page
@@ -114,7 +118,10 @@ async def test_a_page(script, tmp_path):
 
     async with AsyncExitStack() as stack:
         node = await stack.enter_async_context(local_node())
-        await stack.enter_async_context(agent.connect(node.address))
+        # The node is reached in memory, because gRPC's sockets would add half to the CPU time.
+        channel = partial(InMemoryChannel, node.server.handlers, "peer:1", copy_context())
+        stack.enter_context(served_in_process("chat-node:1", channel))
+        await stack.enter_async_context(agent.connect("chat-node:1"))
         await stack.enter_async_context(agent.serve(drain_timeout_ms=0))
         server = await stack.enter_async_context(AsyncExitStack())
         process = await asyncio.create_subprocess_exec(

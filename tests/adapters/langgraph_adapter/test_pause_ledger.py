@@ -1,4 +1,4 @@
-"""On real processes, a provider gets no request during a pause, and none twice after it."""
+"""With real workers, a provider gets no request during a pause, and none twice after it."""
 
 import asyncio
 import os
@@ -16,7 +16,7 @@ from coord.client import Client, TaskState
 from tests.support import paused_app as app
 from tests.support.agent_processes import agent
 from tests.support.billing_provider import BillingProvider, prompt
-from tests.support.faults import STEADY, running_cluster
+from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -24,22 +24,17 @@ FIRST_CALLS = {0, 3, 6}
 WORKER = "run", "tests.support.paused_app:agent", "--slots=4", "--lease-ttl-ms=120000"
 
 
-@pytest.fixture
-def nodes(tmp_path):
-    with running_cluster(tmp_path / "nodes", **STEADY) as running:
-        yield running
-
-
-async def test_the_ledger_stays_still(nodes, tmp_path, monkeypatch):
+async def test_the_ledger_stays_still(tmp_path, monkeypatch):
     provider = BillingProvider()
     prompts = [prompt("ann", n, "hang" if n in FIRST_CALLS else "ok") for n in range(9)]
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
+        node = await enter(local_node())
         await enter(provider.serving())
         monkeypatch.setenv("PROVIDER_URL", provider.url)
-        monkeypatch.setenv("COORD_ENDPOINTS", ",".join(nodes.endpoints))
+        monkeypatch.setenv("COORD_ENDPOINTS", node.address)
         monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[3]), prepend=os.pathsep)
-        client = await enter(Client(nodes.endpoints, timeout_ms=60_000))
+        client = await enter(Client(node.address, timeout_ms=60_000))
         await enter(app.agent.connect(client))
         worker = await enter(agent(tmp_path, *WORKER))
         await app.campaign.submit(prompts[:3], is_nested=False)
