@@ -23,6 +23,7 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="needs /proc"),
 ]
 
+IN_GATE = [pytest.mark.long, pytest.mark.gate]  # each worker needs seconds to import the frameworks
 FRAMEWORKS = "pydantic", "openai", "graph"
 BACKENDS = ["pydantic.workspace", "graph.deep"]
 GUARDED = [*BACKENDS, *(f"{one}.execute" for one in FRAMEWORKS)]
@@ -72,7 +73,7 @@ async def test_a_lock_outlasts_the_commands_of_cancelled_and_timed_out_tools(too
     tools.check(STOPPED + timed_out, CUT_SHORT)
 
 
-@pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])
+@pytest.mark.parametrize("name", ["SIGKILL", pytest.param("SIGTERM", marks=IN_GATE)])
 async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_first(tools, name):
     async with tools.worker() as first:
         waiting = await suspend(tools, GUARDED)
@@ -85,7 +86,9 @@ async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_fir
     tools.check(STOPPED, CUT_SHORT)
 
 
-@pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
+@pytest.mark.parametrize(
+    "strict", [pytest.param(True, marks=IN_GATE), False], ids=["strict", "default"]
+)
 async def test_the_commands_that_a_release_has_recorded_are_replayed(tools, strict):
     if reason := why_missing(RELEASES["0.6.0"]):
         pytest.skip(reason)

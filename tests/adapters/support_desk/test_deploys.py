@@ -251,7 +251,10 @@ def write_project(folder, number, edits):
 @pytest.mark.parametrize(
     ("deploys", "waiting"),
     [
-        pytest.param([KINDS[3:], KINDS[:3]], 4, id="2 deploys"),
+        pytest.param([KINDS], 2, id="1 deploy"),
+        pytest.param(
+            [KINDS[3:], KINDS[:3]], 4, id="2 deploys", marks=[pytest.mark.long, pytest.mark.gate]
+        ),
         pytest.param(
             [[KINDS[n % 6]] for n in range(20)], 200, id="20 deploys", marks=pytest.mark.long
         ),
