@@ -224,7 +224,10 @@ async def test_several_worker_processes_each_get_the_key(client, tmp_path):
     assert json.loads(task.result).items() >= {("lazy", "first"), ("key", "hidden")}
 
 
-@pytest.mark.parametrize("option", ["keep_releases", "pin_releases"])
+@pytest.mark.parametrize(
+    "option",
+    [pytest.param("keep_releases", marks=[pytest.mark.long, pytest.mark.gate]), "pin_releases"],
+)
 def test_a_script_that_serves_on_the_embedded_store(tmp_path, option):
     env = environment(
         tmp_path, OPTION=option, COORD_DIR=str(tmp_path / "store"), COORD_ENDPOINTS=""

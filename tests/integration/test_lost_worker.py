@@ -226,7 +226,9 @@ async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
-@pytest.mark.parametrize("survivor", ["keeper", "supervisor"])
+@pytest.mark.parametrize(
+    "survivor", ["keeper", pytest.param("supervisor", marks=[pytest.mark.long, pytest.mark.gate])]
+)
 async def test_the_subprocesses_of_a_kept_release_die_too(
     client, tmp_path, monkeypatch, survivor
 ) -> None:
