@@ -246,12 +246,10 @@ async def test_a_planted_bug_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", [4, pytest.param(1, marks=[pytest.mark.long, pytest.mark.gate])])
-async def test_every_case_works_for_the_owner(step: int) -> None:
+async def test_every_case_works_for_the_owner() -> None:
     """Otherwise an intruder might be refused for a mistake in the case."""
     failed = []
     left = [at for at, case in enumerate(all_cases(SAMPLE)) if case[0] not in BEYOND_ONE_NODE]
-    left = left[::step]
     while left:
         async with victim() as (node, known):
             await define_mine(node)
