@@ -336,7 +336,7 @@ async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_pat
     ("survivor", "kind"),
     [
         ("keeper", "shell_out"),
-        ("supervisor", "shell_out"),
+        pytest.param("supervisor", "shell_out", marks=[pytest.mark.long, pytest.mark.gate]),
         ("supervisor", "command"),
     ],
 )

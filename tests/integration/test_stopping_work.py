@@ -176,7 +176,10 @@ async def test_a_drained_worker_ends_its_work_and_loses_no_lease(deploys):
     assert set(deploys.ledger("deploy thread fails")) == {"start", "next"}
 
 
-@pytest.mark.parametrize("case", UNKILLABLE[:2])
+@pytest.mark.parametrize(
+    "case",
+    ["deploy session", pytest.param("deploy killed", marks=[pytest.mark.long, pytest.mark.gate])],
+)
 async def test_a_drained_worker_waits_for_work_that_its_exit_would_not_end(deploys, case):
     async with deploys.worker() as first:
         ids = await deploys.start([case])

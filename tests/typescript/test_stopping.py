@@ -15,6 +15,7 @@ pytestmark = [needs_typescript, pytest.mark.slow]
 
 LEASE_MS = 3_000
 LONG_LEASE_MS = 300_000  # only a confirmation ends the cluster's wait in time
+IN_GATE = [pytest.mark.long, pytest.mark.gate]  # CI runs each form with at least one other event
 IN_TURN = ["old begins", "old ends", "new begins", "new ends"]
 
 
@@ -72,7 +73,7 @@ async def test_the_retry_of_a_timeout_waits_for_more_than_a_lease(address, clien
     assert scripts(workers) == IN_TURN[:2] + IN_TURN
 
 
-@pytest.mark.parametrize("form", ["step", "effect", "child"])
+@pytest.mark.parametrize("form", ["step", "effect", pytest.param("child", marks=IN_GATE)])
 async def test_a_drain_waits_for_the_script(address, client, workers, form):
     draining = workers.start(address, leaseMs=LONG_LEASE_MS, drainMs=0)
     old, new = await contend(client, workers, form)
@@ -85,7 +86,10 @@ async def test_a_drain_waits_for_the_script(address, client, workers, form):
     assert await asyncio.to_thread(draining.wait, 60) == 0
 
 
-@pytest.mark.parametrize(("form", "cancels"), [("race", False), ("race", True), ("timeout", False)])
+@pytest.mark.parametrize(
+    ("form", "cancels"),
+    [pytest.param("race", False, marks=IN_GATE), ("race", True), ("timeout", False)],
+)
 async def test_a_step_that_has_timed_out_keeps_the_lock(address, client, workers, form, cancels):
     workers.start(address, leaseMs=LONG_LEASE_MS)
     old, new = await contend(client, workers, form)
@@ -97,7 +101,7 @@ async def test_a_step_that_has_timed_out_keeps_the_lock(address, client, workers
     assert scripts(workers) == IN_TURN
 
 
-@pytest.mark.parametrize("form", ["step", "race", "timeout"])
+@pytest.mark.parametrize("form", ["step", "race", pytest.param("timeout", marks=IN_GATE)])
 async def test_the_lock_passes_on_with_an_error_at_the_limit(address, client, workers, capfd, form):
     workers.start(address, leaseMs=LONG_LEASE_MS, stopTimeoutMs=100)
     old, new = await contend(client, workers, form)
