@@ -29,7 +29,7 @@ from coord.testing import crash_everywhere
 from tests.support import tool_agents
 from tests.support.tool_agents import openai, pydantic, result_of, start
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("small_application")]
 both = pytest.mark.parametrize("run", [pydantic, openai])
 TABLE: dict[str, list] = {}
 CURRENT: ContextVar[list] = ContextVar("current")

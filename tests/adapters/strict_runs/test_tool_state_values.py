@@ -20,7 +20,7 @@ from structlog.testing import capture_logs
 from coord.client import TaskFailedError
 from tests.support.tool_agents import pydantic, result_of, start
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("small_application")]
 ORDERS = {"first": {"state": "open"}}
 ROWS = [{"state": "open"}]
 MORNING = datetime(2030, 1, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
