@@ -96,9 +96,7 @@ async def waiting(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("app", "other"),
-    [(APP, "continue"), pytest.param(EDITED, "behind", marks=[pytest.mark.long, pytest.mark.gate])],
-    ids=["same", "edited"],
+    ("app", "other"), [(APP, "continue"), (EDITED, "behind")], ids=["same", "edited"]
 )
 async def test_check_finds_and_keeps_the_runs_that_an_upgrade_would_park(
     tmp_path, waiting, app, other
