@@ -57,6 +57,7 @@ class Meter:
     """Adds each test's CPU time to its last report, in a worker."""
 
     _began = 0.0
+    _ended: float | None = None
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items):
@@ -66,11 +67,17 @@ class Meter:
     def pytest_runtest_logstart(self):
         self._began = _cpu_s()
 
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_teardown(self, nextitem):
+        if nextitem is None:  # the last test would be charged for the session's shared clusters
+            self._ended = _cpu_s()
+
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item):
         report = yield
         if report.when == "teardown":
-            report.cpu_s, report.is_quick = _cpu_s() - self._began, not is_slow(item)
+            report.cpu_s = (self._ended or _cpu_s()) - self._began
+            report.is_quick = not is_slow(item)
         return report
 
 

@@ -49,7 +49,10 @@ GROUPS = {
     # No other process imports the agent frameworks.
     "adapters": Group(1, "adapters"),
     "services": Group(3, "integration security web deploy typescript", after="clusters"),
-    "units": Group(2, "", after="clusters"),
+    # The SDK searches the globals of all test modules in its process, so these are kept apart.
+    "sdk": Group(1, "unit/agentnode planted", after="adapters"),
+    "testing": Group(1, "unit/testing", after="clusters"),
+    "units": Group(1, "", after="clusters"),
 }
 _REST = "units"
 

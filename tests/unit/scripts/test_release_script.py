@@ -173,6 +173,13 @@ def test_parts_of_the_gate_run_by_themselves(clone):
     assert done.stderr.split(":")[-1].split() == re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE)
 
 
+def test_the_gate_runs_the_files_that_mark_tests_for_it(clone):
+    (clone / "tests/unit").mkdir(parents=True)
+    (clone / "tests/unit/test_a.py").write_text("pytest.mark" + ".gate")
+    (call,) = calls_in(shell(clone, "git add tests; scripts/test-release --gate matrices").stdout)
+    assert call[:4] == ["test", "-m", "gate", "tests/unit/test_a.py"]
+
+
 @pytest.mark.slow
 def test_the_gate_has_every_nemesis_and_every_workload(clone):
     selected = selected_by_gate(clone, "chaos")

@@ -51,7 +51,7 @@ PACKAGES, ROOMS = ("coord",), {"coord.low": (), "coord.high": ("coord.low",)}
 SHARED = imports = module_name = ()
 def room_of(name): return next((one for one in ROOMS if name.startswith(one)), None)
 """
-FOLDERS = ("adapters/framework", "e2e", "integration", "property", "new")
+FOLDERS = ("adapters/framework", "e2e", "integration", "planted", "property", "unit/testing", "new")
 FILES = {
     ".gitignore": "/ran\n/.venv\n",
     ".venv/bin/python": f'#!/bin/sh\nexec {sys.executable} "$@"\n',
@@ -124,7 +124,7 @@ def test_a_run_has_the_quick_tests_unless_it_asks_for_more(clone, command, expec
 def test_each_group_has_its_own_workers_and_any_failure_fails_the_run(clone):
     write(clone, {"tests/integration/test_wrong.py": "def test_it(): assert False"})
     done = run(clone, "scripts/test --all --record-durations")
-    assert (done.returncode, done.stdout.splitlines()[-1][:19]) == (1, "1 failed, 10 passed")
+    assert (done.returncode, done.stdout.splitlines()[-1][:19]) == (1, "1 failed, 14 passed")
     assert re.findall(r"^(\w+) +\d+ s, +\d+ s of CPU", done.stdout, re.MULTILINE) == [*GROUPS]
     assert (clone / "tests/durations.txt").read_text() == ""
     tests = ran(clone)
@@ -203,7 +203,7 @@ def test_changed_compares_with_the_main_branch_and_says_what_it_left_out(clone):
     run(clone, f"git init -q -b main && {commit} && git checkout -qb branch")
     done = run(clone, f"echo >> {high} && {commit} && {PYTEST} -n 0 --changed")
     assert set(ran(clone)) == {"e2e::quick"}
-    assert "Left out as unaffected: adapters, integration, new, property." in done.stdout
+    assert "unaffected: adapters, integration, new, planted, property, unit/testing." in done.stdout
     assert "Left out as slow" in done.stdout
     run(clone, f"echo >> {low} && echo >> tests/{FOLDERS[0]}/test_it.py && {PYTEST} --changed")
     edited = {f"{FOLDERS[0]}::quick", f"{FOLDERS[0]}::slow"}

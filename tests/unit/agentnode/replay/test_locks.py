@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
@@ -86,7 +87,7 @@ class Fleet:
         def in_thread(ctx: TaskContext, argument=None):
             return body(ctx, *[argument][: argument is not None])
 
-        handler = in_coroutine if asyncio.iscoroutinefunction(body) else in_thread
+        handler = in_coroutine if inspect.iscoroutinefunction(body) else in_thread
         declare = self.agent.task(name=name, retry=Retry(attempts), retention_ms=10**9, **options)
         return declare(handler)
 
