@@ -29,7 +29,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("works", nargs="*", help=f"any of {', '.join(WORKS)} (default: all)")
     parser.add_argument("--top", type=int, default=0, help="list this many functions per process")
     parser.add_argument("--cpu", action="store_true", help="also measure the CPU time")
-    parser.add_argument("--system-calls", action="store_true", help="count them with strace")
+    parser.add_argument("--system-calls", action="store_true", help="count system calls too")
     parser.add_argument("--base-port", type=int, help="the first port of the cluster")
     parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
     mode = parser.add_mutually_exclusive_group()

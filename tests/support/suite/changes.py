@@ -32,7 +32,7 @@ def changed_since(base: str, root: Path = ROOT) -> tuple[str, list[str]]:
         return revision, tracked + _git(root, "ls-files", "--others", "--exclude-standard", "-z")
     raise pytest.UsageError(
         f"git cannot compare this tree with {base or 'the main branch'}. "
-        "Name a revision with --changed=REVISION, or run scripts/test."
+        "Name a revision with --changed=REVISION, and put any paths before that option."
     )
 
 
@@ -42,7 +42,7 @@ def _folders(paths: set[str]) -> Counter[str]:
 
 
 def _report(revision: str, changed: list[str], files: set[str], *, with_slow: bool) -> list[str]:
-    from tests.support.suite.dependencies import all_test_files
+    from tests.support.suite.dependencies import affects_everything, all_test_files
     from tests.support.suite.durations import recorded
 
     everything = all_test_files()
@@ -50,6 +50,8 @@ def _report(revision: str, changed: list[str], files: set[str], *, with_slow: bo
         f"Files changed since {revision}: {len(changed)}. "
         f"Test files that depend on them: {len(files)} of {len(everything)}."
     ]
+    if cause := next(filter(affects_everything, changed), None):
+        lines.append(f"Any test may depend on {cause!r}.")
     if rest := _folders(everything - files):
         totals = _folders(everything)
         listed = (
@@ -91,7 +93,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         nargs="?",
         const="",
         metavar="REVISION",
-        help="run only the tests that depend on changes since this revision (default: main)",
+        help="run only the tests that depend on changes since REVISION (origin/main, or main)",
     )
 
 

@@ -113,12 +113,16 @@ def _parts_with(path: str) -> set[str]:
     return {name for name, one in _test_code().items() if folder in Path(one).parents}
 
 
+def affects_everything(path: str) -> bool:
+    known = path.partition("/")[0] in (*PACKAGES, *_PATHS, "tests") or path.endswith(".md")
+    return path.startswith(_GLOBAL) or not known
+
+
 def affected(changed: Iterable[str]) -> set[str]:
     """Return the test files that depend on these paths, which are relative to the repository."""
     reached: set[str] = set()
     for path in changed:
-        known = path.partition("/")[0] in (*PACKAGES, *_PATHS, "tests") or path.endswith(".md")
-        if path.startswith(_GLOBAL) or not known:
+        if affects_everything(path):
             return all_test_files()
         reached |= _parts_with(path)
     queue = list(reached)

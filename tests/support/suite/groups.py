@@ -87,10 +87,10 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
     if hasattr(config, "workerinput") or not config.pluginmanager.hasplugin("xdist"):
         return
     interactive = option.usepdb or option.trace or option.capture == "no" or option.collectonly
-    whole = [Path(argument).absolute() for argument in config.args] == [_TESTS]
-    # With --last-failed, the groups without a failure would run all of their tests.
-    chosen = option.numprocesses is not None or option.tx or config.getoption("lf", False)
-    if interactive or chosen or not whole:
+    whole = [Path(argument).absolute() for argument in config.args] in ([_TESTS], [ROOT])
+    # These options continue from a failure, which only one of the groups would know.
+    resumes = config.getoption("lf", False) or config.getoption("stepwise", False)
+    if interactive or resumes or not whole or option.numprocesses is not None or option.tx:
         return
     option.dist, option.loadscopereorder = "loadfile", False  # `durations` orders the files
     option.maxworkerrestart = "0"  # xdist would repeat the test that has crashed its worker

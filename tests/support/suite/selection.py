@@ -1,7 +1,7 @@
 """Which tests a run includes.
 
 A run has the quick tests only, unless it asks for more: with `--all` or `--long`, by naming a file
-or a test, or by selecting with `-k`, `-m` or `--last-failed`."""
+or a test, or by selecting with `-k` or `-m`. `--last-failed` repeats a failed test of any kind."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def is_filtered(config: pytest.Config) -> bool:
     """Return whether options choose among the tests of each file."""
-    last_failed = config.getoption("lf", False) and config.cache.get("cache/lastfailed", None)
-    return bool(config.option.keyword or config.option.markexpr or last_failed)
+    return bool(config.option.keyword or config.option.markexpr)
 
 
 def includes_slow(config: pytest.Config) -> bool:
@@ -46,12 +45,19 @@ def _edited(config: pytest.Config) -> set[Path]:
     return getattr(config.pluginmanager.getplugin("changes"), "edited", set())
 
 
+def _repeated(config: pytest.Config) -> set[str]:
+    return set(config.cache.get("cache/lastfailed", {}) if config.getoption("lf", False) else ())
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if collection_path.parent == ROOT:  # with `pytest .`; the examples have suites of their own
+        return collection_path.name != "tests" or None
     if not _is_adapter(collection_path) or not collection_path.is_dir():
         return None
     if includes_slow(config):
         return "not slow" in config.option.markexpr or None
-    return not any(collection_path in one.parents for one in _edited(config)) or None
+    wanted = _edited(config) | {ROOT / one.partition("::")[0] for one in _repeated(config)}
+    return not any(collection_path in one.parents for one in wanted) or None
 
 
 def pytest_collection_modifyitems(
@@ -61,9 +67,11 @@ def pytest_collection_modifyitems(
         return
     filtered, with_slow, edited = is_filtered(config), includes_slow(config), _edited(config)
     skip = pytest.mark.skip(reason="full-length test; run with --long")
-    kept, deselected = [], []
+    repeated, kept, deselected = _repeated(config), [], []
     for item in items:
-        if item.get_closest_marker("long") is not None:
+        if item.nodeid in repeated:
+            wanted = True
+        elif item.get_closest_marker("long") is not None:
             item.add_marker(skip)
             wanted = filtered
         else:
@@ -75,7 +83,8 @@ def pytest_collection_modifyitems(
 
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
     has_folder = any(Path(argument).is_dir() for argument in config.args)
-    if has_folder and not includes_slow(config) and config.option.changed is None:
+    is_partial = config.option.changed is not None or config.getoption("lf", False)
+    if has_folder and not includes_slow(config) and not is_partial:
         terminalreporter.line(
             "Slow tests were left out. To run them, add --all or name their file."
         )

@@ -59,6 +59,7 @@ FILES = {
     "pytest.ini": "[pytest]\ntestpaths = tests\npythonpath = .\nmarkers = slow\n long\n"
     "addopts = -p xdist --import-mode=importlib\n",
     "tests/conftest.py": CONFTEST,
+    "examples/test_own_suite.py": "raise ImportError",
     "tests/durations.txt": "",
     "tests/architecture/test_import_arrows.py": LAYERS,
     **{f"tests/{folder}/test_it.py": THREE for folder in FOLDERS},
@@ -105,7 +106,7 @@ def ran(clone: Path) -> dict[str, tuple[int, int]]:
     ("command", "expected"),
     [
         (PYTEST, QUICK),
-        (f"{PYTEST} -n 0", QUICK),
+        (f"{PYTEST} . -n 0", QUICK),
         (f"{PYTEST} tests/e2e", {"e2e::quick"}),
         (f"{PYTEST} tests/e2e/test_it.py tests/new", {"e2e::quick", "e2e::slow", "new::quick"}),
         (f"{PYTEST} tests/{FOLDERS[0]}/test_it.py::test_slow", {f"{FOLDERS[0]}::slow"}),
@@ -150,11 +151,14 @@ def test_a_crashed_worker_or_an_early_stop_fails_the_run(clone, option, code, sh
 
 
 @pytest.mark.slow
-def test_last_failed_repeats_a_slow_test_and_nothing_else(clone):
-    write(clone, {"tests/e2e/test_it.py": THREE.replace("slow(): ...", "slow(): assert False")})
-    run(clone, f"{PYTEST} tests/e2e/test_it.py")
-    run(clone, f"{PYTEST} --last-failed")
-    assert set(ran(clone)) == {"e2e::slow"}
+def test_last_failed_repeats_tests_of_any_kind_and_nothing_else(clone):
+    file = f"tests/{FOLDERS[0]}/test_it.py"
+    write(clone, {file: re.sub(r"(slow|long)\(\): \.+", r"\1(): assert False", THREE)})
+    run(clone, f"{PYTEST} --long {file}")
+    assert run(clone, f"{PYTEST} --last-failed").returncode == 1
+    assert set(ran(clone)) == {f"{FOLDERS[0]}::slow", f"{FOLDERS[0]}::long"}
+    run(clone, f"rm {file} && {PYTEST} --last-failed")
+    assert set(ran(clone)) == QUICK
 
 
 @pytest.mark.slow
