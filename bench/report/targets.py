@@ -151,7 +151,7 @@ class Claim:
         """Return this claim with a bound that follows from its measured figure.
 
         Leave about a fifth of that figure for the spread between runs, and note the figure in a
-        comment. "Estimated" marks one that was scaled from a run of an early release.
+        comment. A time or a share of CPU time needs more, because it depends on the machine.
         """
         return dataclasses.replace(self, bound=bound, aim=self.goal)
 
@@ -336,10 +336,10 @@ def _strict_step(row: str) -> Claim:
 
 
 FLOOR_CLAIMS: Mapping[str, Claim] = {
-    floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6).relaxed(0.25),  # 0.31
-    floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9).relaxed(0.16),  # estimated: 0.2
-    floor.BATCH_100.label: _of_floor(floor.BATCH_100, 0.6).relaxed(0.16),  # estimated: 0.2
-    floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True).relaxed(2.2),  # 1.78
+    floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6).relaxed(0.21),  # 0.26 to 0.31
+    floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9).relaxed(0.16),  # 0.20
+    floor.BATCH_100.label: _of_floor(floor.BATCH_100, 0.6).relaxed(0.16),  # 0.21
+    floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True).relaxed(2.3),  # 1.78 to 1.94
 }
 CLAIMS: tuple[Claim, ...] = (
     _of_release(STEADY, 2),
@@ -388,10 +388,10 @@ CLAIMS: tuple[Claim, ...] = (
     _ratio(3, END_TO_END, "procrastinate", 5),
     _ratio(3, END_TO_END, "celery", 8),
     _ratio(4, COMMIT, "etcd", 1).relaxed(0.33),  # 0.42 to 0.61
-    _value(4, "Cycle p99 at half of capacity", HALF_LOAD, 10, "ms").relaxed(150),  # estimated: 125
+    _value(4, "Cycle p99 at half of capacity", HALF_LOAD, 10, "ms").relaxed(55),  # 30
     _ratio(5, LOCK, "etcd", 3).relaxed(0.85),  # 1.08 to 1.13
     _ratio(5, LOCK_SERIAL, "etcd", 1).relaxed(0.42),  # 0.52 to 0.59
-    _ratio(6, GET_UNARY, "etcd", 0.4).relaxed(0.16),  # estimated: 0.2
+    _ratio(6, GET_UNARY, "etcd", 0.4).relaxed(0.2),  # 0.25
     Claim(
         6,
         f"{GET_UNARY.title}, leader lease: against etcd's",
@@ -399,7 +399,7 @@ CLAIMS: tuple[Claim, ...] = (
         "x",
         _leased_of_etcd,
         peer="etcd",
-    ).relaxed(0.16),  # estimated: 0.2
+    ).relaxed(0.25),  # 0.32
     _ratio(6, GET, "etcd", 1).relaxed(0.75),  # 0.96 to 1.01
     Claim(
         *(7, "1,000,000 pending: times slower than empty, worst figure", 1.5, "x"),
@@ -425,7 +425,7 @@ CLAIMS: tuple[Claim, ...] = (
     ),
     _value(
         0, "Idle CPU with 100 agents", ("agents", "100 agents", "busiest_node_percent"), 1.5, "%"
-    ).relaxed(6),  # estimated: 5
+    ).relaxed(5),  # 3.1
     Claim(0, "Longest pause with 1,000,000 tasks", 50, "ms", _longest_pause, at_most=True),
     # 60 to 101
     _value(0, "Backup of 1,000,000 tasks: longest pause", BACKUP_PAUSE, 50, "ms").relaxed(125),
