@@ -247,5 +247,5 @@ def verdicts(**ratios: float) -> dict[str, bool | None]:
 def test_the_ratios_are_held_against_their_targets() -> None:
     met: dict[str, Any] = {"cycle_64": 0.21, "batch_32": 0.16, "batch_100": 0.16, "commit": 2.3}
     assert verdicts(**met) == dict.fromkeys(met, True)
-    missed = {"cycle_64": 0.24, "batch_32": 0.15, "batch_100": 0.15, "commit": 2.21}
+    missed = {"cycle_64": 0.2, "batch_32": 0.15, "batch_100": 0.15, "commit": 2.31}
     assert verdicts(**missed) == dict.fromkeys(met, False)

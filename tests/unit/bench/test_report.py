@@ -231,6 +231,6 @@ def test_failover_is_judged_by_a_hundred_kills(kills: int, worst_ms: int, met: b
 
 def test_reads_with_a_lease_are_compared_with_those_of_etcd() -> None:
     etcd = Sample("unary", UNARY, "etcd", 1, {"per_second": 100.0})
-    for rate, met in ((16.0, True), (15.0, False)):
+    for rate, met in ((25.0, True), (24.0, False)):
         leased = Sample("unary", UNARY_LEASED, "coord", 1, {"per_second": rate})
         assert verdict_on("leader lease", etcd, leased) is met

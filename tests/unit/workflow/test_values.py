@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import operator
 import os
@@ -221,7 +222,11 @@ def test_a_client_checks_an_ordinary_schema_without_the_sandbox() -> None:
     ids=["draft", "nan", "flags", "remote", "deep", "large"],
 )
 def test_a_bad_schema_is_one_problem(schema: bytes, said: str) -> None:
-    (problem,) = text_problems(schema)
+    gc.disable()  # at the recursion limit, a collection's callbacks would raise RecursionError
+    try:
+        (problem,) = text_problems(schema)
+    finally:
+        gc.enable()
     assert said in problem
 
 
