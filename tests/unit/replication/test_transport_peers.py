@@ -401,14 +401,15 @@ async def test_messages_of_one_turn_go_out_in_one_write() -> None:
                 return getattr(real.__self__, name)  # type: ignore[attr-defined]
 
             def writelines(self, pieces: list[bytes]) -> None:
-                writes.append(len(pieces))
+                writes.append(len(pieces) - pieces.count(PING))
                 real(pieces)
 
         outgoing._transport = Counting()  # type: ignore[assignment]
         for number in range(50):
             a.transport.send("b", number)
+        outgoing.send_ping()  # as the transport's timer may in any turn
         await eventually(lambda: len(b.messages) == 50)
-        assert writes[0] == 100
+        assert [count for count in writes if count] == [100]
         outgoing._transport = real.__self__  # type: ignore[attr-defined]
 
 
