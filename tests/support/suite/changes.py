@@ -20,9 +20,10 @@ def _git(root: Path, *arguments: str) -> list[str]:
     return [one for one in output.rstrip("\n").split("\0") if one]
 
 
-def changed_since(base: str, root: Path = ROOT) -> tuple[str, list[str]]:
+def changed_since(base: str, root: Path = ROOT) -> tuple[str, list[str]] | None:
     """Return the revision that was compared with, and the paths that this branch has changed since
-    it left that revision, whether committed or not. An empty `base` means the main branch."""
+    it left that revision, whether committed or not. An empty `base` means the main branch, and
+    gives None if there is none, as in an unpacked archive."""
     for revision in [base] if base else _MAIN:
         try:
             (fork,) = _git(root, "merge-base", "--", revision, "HEAD")
@@ -30,8 +31,10 @@ def changed_since(base: str, root: Path = ROOT) -> tuple[str, list[str]]:
             continue
         tracked = _git(root, "diff", "--name-only", "--no-renames", "-z", fork, "--")
         return revision, tracked + _git(root, "ls-files", "--others", "--exclude-standard", "-z")
+    if not base:
+        return None
     raise pytest.UsageError(
-        f"git cannot compare this tree with {base or 'the main branch'}. "
+        f"git cannot compare this tree with {base}. "
         "Name a revision with --changed=REVISION, and put any paths before that option."
     )
 
@@ -87,6 +90,18 @@ class Changes:
             terminalreporter.line(line)
 
 
+def _select(base: str, *, with_slow: bool) -> Changes:
+    from tests.support.suite.dependencies import affected, all_test_files
+
+    if (found := changed_since(base)) is None:
+        report = ["git found no main branch to compare with, so every test file was selected."]
+        return Changes(sorted(all_test_files()), [], report)
+    revision, changed = found
+    files = affected(changed)
+    report = _report(revision, changed, files, with_slow=with_slow)
+    return Changes(sorted(files), sorted(files.intersection(changed)), report)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--changed",
@@ -103,10 +118,5 @@ def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput"):
         changes = Changes(*config.workerinput["changes"])
     else:
-        from tests.support.suite.dependencies import affected
-
-        revision, changed = changed_since(config.option.changed)
-        files = affected(changed)
-        report = _report(revision, changed, files, with_slow=config.option.all)
-        changes = Changes(sorted(files), sorted(files.intersection(changed)), report)
+        changes = _select(config.option.changed, with_slow=config.option.all)
     config.pluginmanager.register(changes, "changes")

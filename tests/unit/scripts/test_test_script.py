@@ -107,6 +107,7 @@ def ran(clone: Path) -> dict[str, tuple[int, int]]:
     [
         (PYTEST, QUICK),
         (f"{PYTEST} . -n 0", QUICK),
+        (f"{PYTEST} -n 0 --changed", QUICK),  # outside a git repository
         (f"{PYTEST} tests/e2e", {"e2e::quick"}),
         (f"{PYTEST} tests/e2e/test_it.py tests/new", {"e2e::quick", "e2e::slow", "new::quick"}),
         (f"{PYTEST} tests/{FOLDERS[0]}/test_it.py::test_slow", {f"{FOLDERS[0]}::slow"}),
