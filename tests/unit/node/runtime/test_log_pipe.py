@@ -17,11 +17,11 @@ from tests.support.ports import free_port
 
 LINES = 3_000  # of 1 KB each, which is more than the pipe and the queue hold
 NOISY_NODE = f"""
-import logging, signal, sys, traceback, warnings, structlog
+import asyncio, logging, signal, sys, traceback, warnings, structlog
 from coord.cli.main import main
 from coord.node.runtime.logs import dropped_log_lines
 
-def flood(*_):
+def flood():
     for _ in range({LINES}):
         structlog.get_logger().info("x" * 1000)
     logging.getLogger("asyncio").error("from a library")
@@ -29,7 +29,8 @@ def flood(*_):
     traceback.print_stack()
     print(dropped_log_lines(), flush=True)
 
-signal.signal(signal.SIGUSR1, flood)
+# A signal handler must not log: it may have interrupted a line, whose writer holds the log's lock.
+signal.signal(signal.SIGUSR1, lambda *_: asyncio.get_running_loop().call_soon_threadsafe(flood))
 signal.alarm(120)  # ends a blocked node, and with it the test's reads
 sys.exit(main())
 """
