@@ -10,16 +10,16 @@ from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from coord.client.durations import Duration, to_ms
 from coord.client.lost import LostEvent
 from coord.client.paging import Pager
+from coord.client.primitives.contenders import Wanted
 from coord.client.primitives.fences import Fence
 from coord.client.primitives.grants import LockGrant as LockGrant  # noqa: PLC0414
-from coord.client.primitives.grants import Wanted, not_acquired
+from coord.client.primitives.grants import not_acquired
 from coord.client.primitives.listing import Primitive, info_of, waiters_of
-from coord.client.primitives.methods import EXPLAIN_LOCK, GET_LOCK, RELEASE_LOCK
+from coord.client.primitives.methods import EXPLAIN_LOCK, GET_LOCK
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import LockInfo, LockWaiter, task_of_holder
 from coord.common.records import dataclass
-from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
 
 
@@ -90,13 +90,16 @@ class Locks(Primitive):
 
         A `shared` lock can have many holders, but none alongside an exclusive one. A shared request
         waits behind an earlier exclusive one, so readers cannot starve a writer.
+
+        A call that fails or is cancelled leaves neither a new grant nor a place in the queue, once
+        the cluster can be reached.
         """
         wanted = Wanted("lock", name, holder, to_ms(ttl_ms), permits=int(shared))
         return await self._grants.acquire(wanted, to_ms(wait_ms), timeout_ms)
 
     async def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
-        lost."""
+        lost. If the call fails or is cancelled, the client keeps trying in the background."""
         await self._grants.release(grant, timeout_ms=timeout_ms)
 
     async def release_by_token(
@@ -104,12 +107,7 @@ class Locks(Primitive):
     ) -> None:
         """Release a lock by its fencing token, for example one that another process acquired. This
         also works for a semaphore, an election and a group. The holder is notified."""
-
-        def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
-            return pb.ReleaseLockRequest(header=header, name=name, fencing_token=fencing_token)
-
-        await self._core.write(RELEASE_LOCK, build, timeout_ms)
-        self._grants.ended(fencing_token)
+        await self._grants.release_by_token(name, fencing_token, timeout_ms)
 
     async def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
@@ -198,7 +196,7 @@ class Locks(Primitive):
         order of their names, so callers of this method cannot deadlock each other.
 
         `shared` is True for all locks, or lists those to share. If they are not all acquired within
-        `wait_ms`, the others are released and LockNotAcquiredError is raised.
+        `wait_ms`, those that this call acquired are released and LockNotAcquiredError is raised.
         """
         wait_ms = to_ms(wait_ms)
         if isinstance(names, str) or isinstance(shared, str):
@@ -211,21 +209,26 @@ class Locks(Primitive):
             raise ValueError(f"shared lists {min(unknown)!r}, which is not in names")
         wait = Deadline(wait_ms) if wait_ms else None
         grants: dict[str, LockGrant] = {}
+        earlier: builtins.list[LockGrant] = []  # the holder keeps these if the block never begins
         async with contextlib.AsyncExitStack() as stack:
             for name in ordered:
                 wanted = Wanted("lock", name, holder, to_ms(ttl_ms), permits=int(name in readers))
-                left_ms = wait.remaining_ms if wait else 0
+                left_ms, was_held = wait.remaining_ms if wait else 0, self._grants.holds(wanted)
                 grant = await self._grants.acquire(wanted, left_ms, timeout_ms)
                 if grant is None:
                     raise not_acquired(
                         f"lock {name!r} did not become free within {wait_ms} ms", name
                     )
-                grants[name] = await stack.enter_async_context(
-                    self._grants.holding(grant, timeout_ms)
-                )
+                grants[name] = grant
+                if was_held:
+                    earlier.append(grant)
+                else:
+                    await stack.enter_async_context(self._grants.holding(grant, timeout_ms))
             for name, grant in grants.items():
                 if grant.lost.is_set():
                     raise not_acquired(f"lock {name!r} was lost while waiting for the others")
+            for grant in earlier:
+                await stack.enter_async_context(self._grants.holding(grant, timeout_ms))
             lost = _AnyLost([grant.lost for grant in grants.values()])
             stack.callback(lost.end)
             yield LockSet(grants, lost)

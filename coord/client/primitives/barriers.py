@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from coord.client.durations import Duration, to_ms
-from coord.client.primitives.grants import Wanted, not_acquired
+from coord.client.primitives.contenders import Wanted
+from coord.client.primitives.grants import not_acquired
 from coord.client.primitives.listing import Primitive
 from coord.client.transport.errors import OutcomeUnknownError
 from coord.common.records import dataclass

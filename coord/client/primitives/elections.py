@@ -7,7 +7,8 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Final
 
 from coord.client.durations import Duration, to_ms
-from coord.client.primitives.grants import LockGrant, Wanted, not_acquired
+from coord.client.primitives.contenders import Wanted
+from coord.client.primitives.grants import LockGrant, not_acquired
 from coord.client.primitives.listing import Primitive, holders_of, value_bytes
 from coord.client.types import LockHolder
 

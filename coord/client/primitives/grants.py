@@ -2,11 +2,9 @@
 session and a holder. The protected resource must check the fencing token, because a paused client
 may wrongly believe that it still holds its grant.
 
-A call that is cancelled or times out may leave the grant held or the caller in the wait queue, so
-the client undoes it in the background.
-
-The client also releases a grant in the background after reporting it as lost, even if the session
-survives. The former holder has stopped, so other callers should not have to wait for it.
+A grant that was reported as lost is given up, even if the session survives. Its holder has stopped,
+so other callers should not have to wait for it. `contenders` does that in the background, and also
+cleans up after calls that fail.
 """
 
 from __future__ import annotations
@@ -14,24 +12,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
+from weakref import WeakSet
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.lost import LostEvent
-from coord.client.primitives.cleanups import Cleanups, Contender
+from coord.client.primitives.contenders import Contender, Contenders, Wanted
 from coord.client.primitives.fences import Fence
 from coord.client.primitives.losses import LossWatch
-from coord.client.primitives.methods import (
-    ACQUIRE,
-    JOIN_LOCK,
-    LEAVE_LOCK,
-    REFRESH,
-    RELEASE_LOCK,
-    SET_VALUE,
-)
+from coord.client.primitives.methods import REFRESH, RELEASE_LOCK, SET_VALUE
 from coord.client.primitives.observers import Acquired, on_grant
 from coord.client.session import Session
 from coord.client.shielding import shielded
@@ -44,6 +36,7 @@ from coord.client.transport.errors import (
     SessionExpiredError,
     StaleFencingTokenError,
 )
+from coord.client.transport.read_only import check_may_write
 from coord.client.transport.retry import Deadline
 from coord.common import clock
 from coord.common.records import dataclass
@@ -51,8 +44,8 @@ from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
 
 _MAX_NAME_BYTES = 240  # leaves room for the number behind it
-_GIVE_UP_AGAIN_S = 0.2
-_GONE = (StaleFencingTokenError, NotFoundError, FailedPreconditionError, SessionExpiredError)
+_NOT_HELD = (StaleFencingTokenError, NotFoundError, FailedPreconditionError)
+_GONE = (*_NOT_HELD, SessionExpiredError)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -79,39 +72,18 @@ class LockGrant:
         return Fence.grant(self.name, self.fencing_token)
 
 
-@dataclass(frozen=True, slots=True)
-class Wanted:
-    """What a contender asks for. `permits` is 0 for an exclusive lock."""
-
-    kind: str
-    name: str
-    holder: str | None
-    ttl_ms: int = 0
-    permits: int = 1
-    limit: int = 0
-    value: bytes = b""
-
-    @property
-    def is_exclusive(self) -> bool:
-        return self.kind == "lock" and not self.permits
-
-    @property
-    def contender(self) -> Contender:
-        return (self.kind, self.name, self.holder)
-
-
 class _Held:
     """A lock that this client believes it holds. `lost` is its event; `lost.set` gives the lock
     up."""
 
-    def __init__(self, session: Session, wanted: Wanted, on_lost: Callable[[], None]) -> None:
-        self.session = session
-        self.wanted = wanted
+    def __init__(self, contender: Contender, on_lost: Callable[[], None]) -> None:
+        self.contender = contender
+        self.session = contender.session
         self.lost = _HeldLost(self._until_s, on_lost)
         self._own_end_s = math.inf
         self.extended_to_s = 0.0  # by another thread
         self._expiry: asyncio.TimerHandle | None = None
-        session.watch(self.lost)
+        self.session.watch(self.lost)
 
     def _until_s(self) -> float:
         return min(max(self._own_end_s, self.extended_to_s), self.session.alive_until_s)
@@ -165,9 +137,9 @@ class Grants:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
         self._held: dict[int, _Held] = {}  # by fencing token
-        self._by_contender: dict[Contender, _Held] = {}
         self._losses = LossWatch(core, self.ended)
-        self._cleanups = Cleanups(self._is_held)
+        self._contenders = Contenders(core)
+        self._unconfirmed: WeakSet[LostEvent] = WeakSet()  # of grants whose release has failed
         self._last_holder = 0
         self.refreshed: set[LockGrant] = set()  # those with a TTL that a block keeps renewing
 
@@ -185,54 +157,92 @@ class Grants:
         if wanted.holder is None:
             wanted = replace(wanted, holder=self._new_holder())
         wait = Deadline(wait_ms) if wait_ms else None
-        await self._cleanups.wait(wanted.contender, deadline)
-        with self._cleanups.calling(wanted.contender):
-            return await self._contend(wanted, wait, deadline)
+        while True:
+            session = await self._core.keeper.get(deadline)
+            contender = await self._contenders.begin_call(session, wanted, deadline)
+            try:
+                return await self._contend(contender, wanted, wait, deadline)
+            except SessionExpiredError:  # it holds nothing any more: try again in a new session
+                if wanted.kind == "barrier":
+                    raise  # it may have been counted, and must not arrive twice
+            finally:
+                self._contenders.end_call(contender)
 
     async def _contend(
-        self, wanted: Wanted, wait: Deadline | None, deadline: Deadline
+        self, contender: Contender, wanted: Wanted, wait: Deadline | None, deadline: Deadline
     ) -> tuple[LockGrant | None, pb.AcquireLockResponse]:
         renewed = False
         while True:
-            session = await self._core.keeper.get(deadline)
             left_ms = wait.remaining_ms if wait else 0
             asked_at_s = clock.now_s()
             try:
-                reply = await self._ask(session, wanted, left_ms, deadline)
-            except SessionExpiredError:
-                if wanted.kind == "barrier":
-                    raise  # it may have been counted, and must not arrive twice
-                continue  # it holds nothing any more: try again under a new session
-            except (asyncio.CancelledError, IndefiniteError) as error:
-                if isinstance(error, CoordError) and error.reason == "SEQUENCE_FORGOTTEN":
+                reply = await contender.ask(wanted, left_ms, deadline)
+            except IndefiniteError as error:
+                if error.reason == "SEQUENCE_FORGOTTEN":
                     continue  # other calls needed its place among the sequences
-                self._abandon_soon(session, wanted)
                 raise
             if reply.acquired:
                 # The TTL is only certain from the time of the request, which a wait has used up.
                 waited_ms = (clock.now_s() - asked_at_s) * 1_000
                 renewed = not renewed and left_ms > 0 and 0 < wanted.ttl_ms < 3 * waited_ms
                 if not renewed:
-                    return self._granted(session, wanted, reply, asked_at_s), reply
+                    return self._granted(contender, wanted, reply, asked_at_s), reply
             elif wait is None or wait.remaining_ms == 0:
-                if reply.queued and wait is not None:
-                    self._abandon_soon(session, wanted)
+                contender.in_doubt |= reply.queued
                 return None, reply
 
+    def holds(self, wanted: Wanted) -> bool:
+        """Return whether this holder has its grant from an earlier call."""
+        return self._contenders.holds(wanted)
+
     async def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
-        deadline = self._core.deadline(timeout_ms)
-        self._forget(grant.fencing_token)
-        session = await self._session_of(grant, deadline)
+        deadline, token = self._core.deadline(timeout_ms), grant.fencing_token
+        if (held := self._own(grant.name, token)) is None:
+            await self._release_again(grant, deadline)
+            return
+        check_may_write()
+        self._forget(token)
+        try:
+            await self._contenders.release(held.contender, token, deadline)
+        except BaseException as error:
+            if not isinstance(error, _GONE):
+                self._unconfirmed.add(grant.lost)
+            raise
+        finally:
+            held.lost.set()
+
+    async def _release_again(self, grant: LockGrant, deadline: Deadline) -> None:
+        """Release a grant that this client has already given up."""
 
         def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
             return pb.ReleaseLockRequest(
                 header=header, name=grant.name, fencing_token=grant.fencing_token
             )
 
+        session = await self._session_of(grant, deadline)
         try:
             await self._core.writer.write_in(session, RELEASE_LOCK, build, deadline)
-        finally:
-            grant.lost.set()
+        except _NOT_HELD:
+            if grant.lost not in self._unconfirmed:
+                raise  # otherwise the caller repeats a failed release, and the cleanup came first
+        self._unconfirmed.discard(grant.lost)
+
+    async def release_by_token(self, name: str, token: int, timeout_ms: Duration | None) -> None:
+        def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
+            return pb.ReleaseLockRequest(header=header, name=name, fencing_token=token)
+
+        deadline = self._core.deadline(timeout_ms)
+        try:
+            await self._core.writer.write(RELEASE_LOCK, build, deadline)
+        except BaseException:
+            if self._own(name, token):
+                self._give_up(token)
+            raise
+        self.ended(token)
+
+    def _own(self, name: str, token: int) -> _Held | None:
+        held = self._held.get(token)
+        return held if held is not None and held.contender.name == name else None
 
     async def refresh(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> int:
         deadline = self._core.deadline(timeout_ms)
@@ -302,129 +312,65 @@ class Grants:
         if grant.lost.is_set():
             grant.lost.set()  # and with that it is given up
             return
-        held = self._held.get(grant.fencing_token)
         try:
             await self._release_surely(grant, timeout_ms)
-        except CoordError as error:
-            if held is not None and error.retryable:
-                self._give_up(held.session, held.wanted, grant.fencing_token)
+        except CoordError:
             if not failed:
                 raise
 
     async def close(self) -> None:
         await self._losses.close()
-        for held in self._held.values():
-            held.drop()
-            held.lost.set()
-        self._held.clear()
-        self._by_contender.clear()
-        await self._cleanups.close()
-
-    async def _ask(
-        self, session: Session, wanted: Wanted, wait_ms: int, deadline: Deadline
-    ) -> pb.AcquireLockResponse:
-        def acquire(header: common_pb2.RequestHeader) -> pb.AcquireLockRequest:
-            return pb.AcquireLockRequest(
-                header=header,
-                name=wanted.name,
-                holder=wanted.holder,
-                ttl_ms=wanted.ttl_ms,
-                wait_ms=wait_ms,
-            )
-
-        def join(header: common_pb2.RequestHeader) -> pb.JoinLockRequest:
-            return pb.JoinLockRequest(
-                header=header,
-                kind=wanted.kind,
-                name=wanted.name,
-                holder=wanted.holder,
-                ttl_ms=wanted.ttl_ms,
-                wait_ms=wait_ms,
-                permits=wanted.permits,
-                limit=wanted.limit,
-                value=wanted.value,
-            )
-
-        writer = self._core.writer
-        if wanted.is_exclusive:
-            return await writer.write_in(session, ACQUIRE, acquire, deadline, wait_ms=wait_ms)
-        return await writer.write_in(session, JOIN_LOCK, join, deadline, wait_ms=wait_ms)
+        for token in [*self._held]:
+            self.ended(token)
+        await self._contenders.close()
 
     def _granted(
-        self, session: Session, wanted: Wanted, reply: pb.AcquireLockResponse, asked_at_s: float
+        self, contender: Contender, wanted: Wanted, reply: pb.AcquireLockResponse, asked_at_s: float
     ) -> LockGrant:
         name, ttl_ms, token = wanted.name, wanted.ttl_ms, reply.fencing_token
         held = self._held.get(token)
-        if held is None or held.lost.is_set():
-            self.ended(token)  # or its timer would give up the new grant, which has its token
-            held = _Held(session, wanted, lambda: self._give_up(session, wanted, token))
-            self._held[token] = self._by_contender[wanted.contender] = held
-            self._losses.add(session, name, token)
+        is_new = held is None or held.lost.is_set()
+        if held is None or is_new:
+            if contender.token:
+                self.ended(contender.token)  # or its timer would give up the new grant
+            held = self._held[token] = _Held(contender, partial(self._give_up, token))
+            contender.token = token
+            self._losses.add(contender.session, name, token)
         if ttl_ms:
             left_ms = reply.lock.remaining_ms or _left_ms(ttl_ms, asked_at_s)
             held.extended_to_s = 0.0  # the new TTL may be shorter
             held.renew(min(left_ms, ttl_ms))
+        if token == contender.released_token or held.lost.told:
+            self._give_up(token)  # a concurrent call has released it, or the session has ended
         if (observer := on_grant.get()) is not None:
-            observer(Acquired(wanted.kind, name, held.lost))
-        return LockGrant(name, wanted.holder or "", token, session.session_id, ttl_ms, held.lost)
+            observer(Acquired(wanted.kind, name, held.lost, is_new=is_new))
+        session_id = contender.session.session_id
+        return LockGrant(name, wanted.holder or "", token, session_id, ttl_ms, held.lost)
 
     def _forget(self, token: int) -> _Held | None:
         self._losses.remove(token)
         held = self._held.pop(token, None)
         if held is not None:
             held.drop()
-            if self._by_contender.get(held.wanted.contender) is held:
-                del self._by_contender[held.wanted.contender]
+            held.contender.token = 0
         return held
-
-    def _is_held(self, contender: Contender) -> bool:
-        held = self._by_contender.get(contender)
-        return held is not None and not held.lost.is_set()
 
     def ended(self, token: int) -> None:
         """Notify the holder of a grant that the cluster has ended."""
-        held = self._forget(token)
-        if held is not None:
+        if (held := self._forget(token)) is not None:
             held.lost.set()
+            self._contenders.review(held.contender)
+
+    def _give_up(self, token: int) -> None:
+        """Give up a grant that was reported as lost, which the cluster may still have."""
+        if (held := self._held.get(token)) is not None:
+            held.contender.in_doubt = True
+            self.ended(token)
 
     def _new_holder(self) -> str:
         self._last_holder += 1
         name = self._core.name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
         return f"{name}#{self._last_holder}"
-
-    def _give_up(self, session: Session, wanted: Wanted, token: int) -> None:
-        """Give up a lock that was reported as lost, so that its waiters need not wait for the end
-        of the session."""
-        self._forget(token)
-        if self._core.closed or session.lost.is_set():
-            return
-        if self._cleanups.is_calling(wanted.contender):  # that call may get another token
-            self._abandon_soon(session, wanted)
-        else:
-            release = partial(self._release_lost, session, wanted.name, token)
-            self._cleanups.add(wanted.contender, release)
-
-    async def _release_lost(self, session: Session, name: str, token: int) -> None:
-        def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
-            return pb.ReleaseLockRequest(header=header, name=name, fencing_token=token)
-
-        write = self._core.writer.write_in
-        await self._persist(session, lambda deadline: write(session, RELEASE_LOCK, build, deadline))
-
-    async def _persist(
-        self, session: Session, write: Callable[[Deadline], Awaitable[object]]
-    ) -> None:
-        """Repeat a cleanup until the cluster answers it. A session outlives an outage of the whole
-        cluster, and so would what it holds."""
-        while not session.lost.is_set():
-            try:
-                await write(Deadline(max(self._core.timeout_ms, session.ttl_ms)))
-            except CoordError as error:
-                if not (error.retryable or isinstance(error, IndefiniteError)):
-                    return
-                await asyncio.sleep(_GIVE_UP_AGAIN_S)
-            else:
-                return
 
     async def _session_of(self, grant: LockGrant, deadline: Deadline) -> Session:
         if self._core.keeper.session_id == grant.session_id:
@@ -455,32 +401,6 @@ class Grants:
             if not release.cancelled():
                 release.exception()
             raise
-
-    def _abandon_soon(self, session: Session, wanted: Wanted) -> None:
-        self._cleanups.add(wanted.contender, partial(self._abandon, session, wanted))
-
-    async def _abandon(self, session: Session, wanted: Wanted) -> None:
-        """Leave the queue, or release the grant. For an exclusive lock this uses only the methods
-        that every cluster has: asking again either confirms the grant or ends the wait."""
-
-        def leave(header: common_pb2.RequestHeader) -> pb.LeaveLockRequest:
-            return pb.LeaveLockRequest(
-                header=header,
-                kind=wanted.kind,
-                name=wanted.name,
-                holder=wanted.holder,
-                release=True,
-            )
-
-        async def undo(deadline: Deadline) -> None:
-            if not wanted.is_exclusive:
-                await self._core.writer.write_in(session, LEAVE_LOCK, leave, deadline)
-                return
-            reply = await self._ask(session, replace(wanted, ttl_ms=0), 1, deadline)
-            if reply.acquired:
-                await self._release_lost(session, wanted.name, reply.fencing_token)
-
-        await self._persist(session, undo)
 
 
 def not_acquired(message: str, name: str = "") -> LockNotAcquiredError:

@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from coord.client.durations import Duration
-from coord.client.primitives.grants import LockGrant, Wanted
+from coord.client.primitives.contenders import Wanted
+from coord.client.primitives.grants import LockGrant
 from coord.client.primitives.listing import Primitive, holders_of, value_bytes
 from coord.client.transport.errors import ResourceExhaustedError
 from coord.client.types import LockHolder

@@ -12,12 +12,14 @@ from coord.client.lost import LostEvent
 
 
 class Acquired(NamedTuple):
-    """A new grant. `in_block` is true if it is known to end with a `with` block of its thread."""
+    """A grant. `in_block` is true if it is known to end with a `with` block of its thread. `is_new`
+    is false if its holder already had it."""
 
     kind: str
     name: str
     lost: LostEvent
     in_block: bool = False
+    is_new: bool = True
 
 
 Observer = Callable[[Acquired], object]

@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from coord.client.durations import Duration, to_ms
-from coord.client.primitives.grants import LockGrant, Wanted, not_acquired
+from coord.client.primitives.contenders import Wanted
+from coord.client.primitives.grants import LockGrant, not_acquired
 from coord.client.primitives.listing import Primitive
 
 

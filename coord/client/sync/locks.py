@@ -68,7 +68,10 @@ class Locks:
         of the client's name and a number.
 
         A `shared` lock can have many holders, but none alongside an exclusive one. A shared request
-        waits behind an earlier exclusive one, so readers cannot starve a writer."""
+        waits behind an earlier exclusive one, so readers cannot starve a writer.
+
+        A call that fails or is cancelled leaves neither a new grant nor a place in the queue, once
+        the cluster can be reached."""
         found = self._loop.run(
             self._inner.acquire(
                 name,
@@ -83,7 +86,7 @@ class Locks:
 
     def release(self, grant: LockGrant, *, timeout_ms: Duration | None = None) -> None:
         """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
-        lost."""
+        lost. If the call fails or is cancelled, the client keeps trying in the background."""
         self._loop.run(self._inner.release(grant.inner, timeout_ms=timeout_ms))
 
     def release_by_token(
@@ -164,7 +167,7 @@ class Locks:
         their names, so callers of this method cannot deadlock each other.
 
         `shared` is True for all locks, or lists those to share. If they are not all acquired within
-        `wait_ms`, the others are released and LockNotAcquiredError is raised."""
+        `wait_ms`, those that this call acquired are released and LockNotAcquiredError is raised."""
         with self._loop.entered(
             self._inner.lock_all(
                 names,

@@ -54,19 +54,20 @@ class BlockingLoop:
         self._loop, self._thread_id = running
 
     def run(self, work: Coroutine[Any, Any, T], *, enters_block: bool = False) -> T:
-        """Run it there and wait for its end. Interrupting the wait cancels it."""
-        if (observer := on_grant.get() or self._observer) is None:
-            return self._run(work)
+        """Run it there and wait for its end. Interrupting the wait cancels it, and gives up any
+        grant that it has already acquired."""
+        observer = on_grant.get() or self._observer
         grants: list[Acquired] = []  # they belong to this thread, not to the task that runs `work`
         token = on_grant.set(grants.append)
         try:
-            return self._run(work)
+            return self._run(work, grants)
         finally:
             on_grant.reset(token)
-            for grant in grants:
-                observer(grant._replace(in_block=enters_block))
+            if observer is not None:
+                for grant in grants:
+                    observer(grant._replace(in_block=enters_block))
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run(self, work: Coroutine[Any, Any, T], grants: list[Acquired]) -> T:
         try:
             check_same_process(self._made_after_forks)
         except ClientClosedError:
@@ -88,6 +89,8 @@ class BlockingLoop:
             raise
         except BaseException:
             future.cancel()
+            with contextlib.suppress(RuntimeError):  # the loop is closed, and so is the client
+                self._loop.call_soon_threadsafe(_give_up, grants)
             raise
 
     def call(self, function: Callable[[], T]) -> T:
@@ -152,6 +155,12 @@ class BlockingLoop:
             task.cancel()
         self._loop.run_until_complete(asyncio.gather(*leftovers, return_exceptions=True))
         self._loop.run_until_complete(self._loop.shutdown_asyncgens())
+
+
+def _give_up(grants: list[Acquired]) -> None:
+    for grant in grants:
+        if grant.is_new:
+            grant.lost.set()
 
 
 async def _next_of(items: AsyncGenerator[T, None]) -> T:

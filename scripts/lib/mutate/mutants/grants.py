@@ -8,6 +8,8 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 
 _TRANSITIONS: Final = "coord/core/locks/transitions.py"
 _CORE: Final = "tests/unit/core/test_shares.py"
+_CONTENDERS: Final = "coord/client/primitives/contenders.py"
+_CLEANUP: Final = "tests/property/test_client_cleanup.py"
 _CLIENT: Final = "tests/integration/test_primitives.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -71,10 +73,55 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant("overdue-fence-holds", "coord/core/fences.py", "settle=_settle,", "", _CORE),
     mutant(
         "cleanup-overlaps-a-retry",
-        "coord/client/primitives/grants.py",
-        "await self._cleanups.wait(wanted.contender, deadline)",
-        "pass",
-        "tests/integration/test_named_holders.py",
+        _CONTENDERS,
+        "while key in self._leaving or len(",
+        "while len(",
+        _CLEANUP,
+    ),
+    mutant(
+        "waiter-stays-after-a-definite-error",
+        _CONTENDERS,
+        "except BaseException:\n            self.in_doubt = True",
+        "except (IndefiniteError, asyncio.CancelledError):\n            self.in_doubt = True",
+        _CLEANUP,
+    ),
+    mutant(
+        "failed-release-is-forgotten",
+        _CONTENDERS,
+        "self.in_doubt = True",
+        "self.in_doubt |= method is not RELEASE_LOCK",
+        _CLEANUP,
+    ),
+    mutant(
+        "cancelled-call-is-not-undone",
+        _CONTENDERS,
+        "except BaseException:",
+        "except CoordError:",
+        _CLEANUP,
+    ),
+    mutant(
+        "cleanup-is-tried-once", _CONTENDERS, "if self._is_final(error):", "if error:", _CLEANUP
+    ),
+    mutant(
+        "cleanup-releases-an-earlier-grant",
+        _CONTENDERS,
+        "if contender.calls or contender.token:",
+        "if contender.calls or (contender.token and not contender.in_doubt):",
+        _CLEANUP,
+    ),
+    mutant(
+        "late-request-follows-its-cleanup",
+        _CONTENDERS,
+        "while sequences := self._may_arrive():",
+        "while sequences := []:",
+        _CLEANUP,
+    ),
+    mutant(
+        "interrupted-thread-keeps-its-grant",
+        "coord/client/sync/loop.py",
+        "if grant.is_new:",
+        "if False:",
+        "tests/integration/test_blocking_cleanup.py",
     ),
     mutant(
         "holder-is-not-told-of-its-loss",

@@ -1,0 +1,246 @@
+"""What a session has in the cluster, and what it still has to give up.
+
+A contender is one holder of one name in one session. The cluster has at most one grant or one place
+in a queue for it, which all of its calls share. After any request that raised or was cancelled, the
+client does not know which: even a definite error, such as SHUTTING_DOWN, can end a call whose
+waiter stays in the queue. The contender is then *in doubt*.
+
+One rule resolves that for every primitive. A contender that is in doubt, and has neither a call in
+progress nor a grant that the caller's code holds, leaves in the background. It keeps trying for as
+long as the session lives, because a session outlives an outage of the whole cluster. New calls of
+the contender wait for that, so leaving never takes away a newer grant.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Any, Final
+
+from coord.client.context import ClientContext
+from coord.client.primitives.methods import ACQUIRE, JOIN_LOCK, LEAVE_LOCK, RELEASE_LOCK
+from coord.client.session import Session
+from coord.client.transport.channel import ClientMethod, Rep
+from coord.client.transport.errors import (
+    CoordError,
+    IndefiniteError,
+    ResourceExhaustedError,
+    UnauthenticatedError,
+    UnavailableError,
+)
+from coord.client.transport.retry import Deadline, retry_pause_s
+from coord.common.records import dataclass
+from coord.pb import lock_pb2 as pb
+from coord.pb.common_pb2 import RequestHeader
+
+# While this many contenders are leaving, new calls wait. That bounds what an outage can pile up.
+_MAX_LEAVING: Final = 256
+_Key = tuple[int, str, str, str | None]  # the session's ID, the kind, the name and the holder
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """What a contender asks for. `permits` is 0 for an exclusive lock."""
+
+    kind: str
+    name: str
+    holder: str | None
+    ttl_ms: int = 0
+    permits: int = 1
+    limit: int = 0
+    value: bytes = b""
+
+    @property
+    def is_exclusive(self) -> bool:
+        return self.kind == "lock" and not self.permits
+
+
+class Contender:
+    """The requests of one contender, and what is known about their effect."""
+
+    def __init__(self, core: ClientContext, session: Session, wanted: Wanted, key: _Key) -> None:
+        self.session = session
+        self.key = key
+        self.calls = 0  # in progress
+        self.token = 0  # of the grant that the caller's code holds
+        self.released_token = 0  # of the last grant that the code has released
+        self.in_doubt = False
+        self._core = core
+        self._wanted = wanted
+        self._unanswered: list[int] = []  # the sequences of requests that may still arrive
+
+    @property
+    def name(self) -> str:
+        return self._wanted.name
+
+    async def ask(self, wanted: Wanted, wait_ms: int, deadline: Deadline) -> pb.AcquireLockResponse:
+        """Ask for the grant, or confirm it."""
+        name, holder, ttl_ms = wanted.name, wanted.holder, wanted.ttl_ms
+        if wanted.is_exclusive:
+            acquire = pb.AcquireLockRequest(
+                name=name, holder=holder, ttl_ms=ttl_ms, wait_ms=wait_ms
+            )
+            return await self._write(ACQUIRE, acquire, deadline, wait_ms)
+        join = pb.JoinLockRequest(
+            kind=wanted.kind,
+            name=name,
+            holder=holder,
+            ttl_ms=ttl_ms,
+            wait_ms=wait_ms,
+            permits=wanted.permits,
+            limit=wanted.limit,
+            value=wanted.value,
+        )
+        return await self._write(JOIN_LOCK, join, deadline, wait_ms)
+
+    async def release(self, token: int, deadline: Deadline) -> None:
+        self.released_token = token
+        request = pb.ReleaseLockRequest(name=self._wanted.name, fencing_token=token)
+        await self._write(RELEASE_LOCK, request, deadline)
+
+    async def leave(self) -> None:
+        """Leave the queue or release the grant. Return once the cluster has given a final answer,
+        or the session has ended."""
+        failures = 0
+        while not self.session.lost.is_set():
+            deadline = Deadline(max(self._core.timeout_ms, self.session.ttl_ms))
+            try:
+                if await self._try_to_leave(deadline):
+                    return
+            except CoordError as error:
+                if self._is_final(error):
+                    return
+            failures += 1
+            await asyncio.sleep(retry_pause_s(failures))
+
+    async def _try_to_leave(self, deadline: Deadline) -> bool:
+        wanted = self._wanted
+        if wanted.is_exclusive and not self.session.detects_reuse:
+            # This cluster may not have Leave. Asking again confirms the grant or ends the wait.
+            reply = await self.ask(replace(wanted, ttl_ms=0), 1, deadline)
+            if reply.acquired:
+                await self.release(reply.fencing_token, deadline)
+            return not reply.queued
+        request = pb.LeaveLockRequest(
+            kind=wanted.kind, name=wanted.name, holder=wanted.holder, release=True
+        )
+        # A request that was given up can still arrive, for example through a slow follower. The
+        # cluster refuses it once its sequence is acknowledged, but an older call that is still in
+        # progress delays that. So use up its sequence: the cluster applies one request for each.
+        while sequences := self._may_arrive():
+            try:
+                await self._write(LEAVE_LOCK, request, deadline, sequence=sequences[-1])
+            except CoordError as error:
+                if error.reason != "SEQUENCE_REUSED":
+                    raise
+            self._unanswered = sequences[:-1]
+        await self._write(LEAVE_LOCK, request, deadline)
+        return True
+
+    def _is_final(self, error: CoordError) -> bool:
+        if error.reason == "LEVEL_TOO_LOW":  # a node of 0.8.0 says so while it replays its log
+            return not self.session.detects_reuse
+        passing = (IndefiniteError, ResourceExhaustedError, UnauthenticatedError)
+        return not (error.retryable or isinstance(error, passing))
+
+    def _may_arrive(self) -> list[int]:
+        acked_below = self.session.acked_below()
+        return [one for one in self._unanswered if one >= acked_below]
+
+    async def _write(
+        self,
+        method: ClientMethod[Any, Rep],
+        request: Any,
+        deadline: Deadline,
+        wait_ms: int = 0,
+        sequence: int = 0,
+    ) -> Rep:
+        """Make a write in the session, under a new sequence unless one is given."""
+
+        def build(header: RequestHeader) -> Any:
+            if sequence:
+                header.sequence, header.acked_below = sequence, min(sequence, header.acked_below)
+            request.header.CopyFrom(header)
+            return request
+
+        try:
+            return await self._core.writer.write_in(
+                self.session, method, build, deadline, wait_ms=wait_ms
+            )
+        except BaseException:
+            self.in_doubt = True
+            if self.session.detects_reuse and not sequence:
+                self._unanswered = [*self._may_arrive(), request.header.sequence]
+            raise
+
+
+class Contenders:
+    """The contenders of one client. Each is kept while it has a call, a grant or a cleanup."""
+
+    def __init__(self, core: ClientContext) -> None:
+        self._core = core
+        self._active: dict[_Key, Contender] = {}
+        self._leaving: dict[_Key, asyncio.Future[None]] = {}  # by a release, or in the background
+        self._slots = asyncio.Semaphore(_MAX_LEAVING)  # all grants can be lost at the same time
+
+    def holds(self, wanted: Wanted) -> bool:
+        """Return whether the caller's code has this holder's grant."""
+        key = (self._core.keeper.session_id, wanted.kind, wanted.name, wanted.holder)
+        return key in self._active and self._active[key].token > 0
+
+    async def begin_call(self, session: Session, wanted: Wanted, deadline: Deadline) -> Contender:
+        """Wait until a contender may ask for a grant. The caller must call `end_call`."""
+        key = (session.session_id, wanted.kind, wanted.name, wanted.holder)
+        while key in self._leaving or len(self._leaving) >= _MAX_LEAVING:
+            leaving = self._leaving.get(key) or next(reversed(self._leaving.values()))
+            if (await asyncio.wait({leaving}, timeout=deadline.remaining_s))[1]:
+                raise UnavailableError(
+                    f"could not request {wanted.name!r} within {deadline.timeout_ms} ms: the "
+                    "cluster has not confirmed the end of an earlier attempt. Try again",
+                    "UNREACHABLE",
+                    retryable=True,
+                )
+        contender = self._active.get(key)
+        if contender is None:
+            contender = self._active[key] = Contender(self._core, session, wanted, key)
+        contender.calls += 1
+        return contender
+
+    def end_call(self, contender: Contender) -> None:
+        contender.calls -= 1
+        self.review(contender)
+
+    async def release(self, contender: Contender, token: int, deadline: Deadline) -> None:
+        """Release a grant that the code no longer holds. If that fails, the contender leaves."""
+        key = contender.key
+        ended = self._leaving[key] = asyncio.get_running_loop().create_future()
+        contender.calls += 1
+        try:
+            await contender.release(token, deadline)
+        finally:
+            if self._leaving.get(key) is ended:
+                del self._leaving[key]
+            ended.set_result(None)
+            self.end_call(contender)
+
+    def review(self, contender: Contender) -> None:
+        """Forget a contender that has no call and no grant, and have it leave if it is in doubt."""
+        if contender.calls or contender.token:
+            return
+        key = contender.key
+        del self._active[key]
+        if contender.in_doubt and not (self._core.closed or contender.session.lost.is_set()):
+            task = asyncio.get_running_loop().create_task(self._leave(contender))
+            self._leaving[key] = task
+            task.add_done_callback(lambda _: self._leaving.pop(key))
+
+    async def _leave(self, contender: Contender) -> None:
+        async with self._slots:
+            await contender.leave()
+
+    async def close(self) -> None:
+        tasks = [one for one in self._leaving.values() if isinstance(one, asyncio.Task)]
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
