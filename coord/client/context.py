@@ -7,6 +7,7 @@ from dataclasses import field
 
 from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
+from coord.client.tasks.cleanup import TaskCleanup
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
@@ -35,10 +36,12 @@ class ClientContext:
     on_deletion: Callable[[int], None] | None = None
     polls: LongPolls = field(init=False)
     waits: SharedWaits = field(init=False)
+    task_cleanup: TaskCleanup = field(init=False)
 
     def __post_init__(self) -> None:
         self.polls = LongPolls(self.caller)
         self.waits = SharedWaits(self.polls)
+        self.task_cleanup = TaskCleanup(self.caller, self.keeper, self.writer, self.timeout_ms)
 
     def deadline(self, timeout_ms: Duration | None, *, wait_ms: int = 0) -> Deadline:
         """Return the deadline of a call that starts now. Raises ClientClosedError when the call

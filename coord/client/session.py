@@ -165,6 +165,11 @@ class Session:
         self._held.pop(sequence, None)
         self._room.set()
 
+    def make_patient(self, sequence: int) -> None:
+        """Allow a held sequence to be given up when the window is full."""
+        if sequence in self._held:
+            self._held[sequence] = True
+
     def acked_below(self) -> int:
         return self._lowest()
 

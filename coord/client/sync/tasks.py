@@ -256,7 +256,10 @@ class Tasks:
 
         To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
         the worker's code. The task then waits for a worker with different code. `restart` empties
-        the task's journal and gives its handler a new input, as in `ctx.restart`."""
+        the task's journal and gives its handler a new input, as in `ctx.restart`.
+
+        If the call is cancelled or the cluster cannot be reached, the client repeats a release
+        without `restart` in the background, until it has an answer or the session ends."""
         return self._loop.run(
             self._inner.release(
                 task,
@@ -350,8 +353,9 @@ class Tasks:
         """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
         empty if none are available. `timeout_ms` is added to `wait_ms`.
 
-        If the call is cancelled, any tasks that it already claimed are released. Raises
-        SessionExpiredError if the session ends during the call; the next call opens a new one."""
+        If the call fails or is cancelled, the client releases any tasks that it already claimed, as
+        soon as the cluster can be reached. Raises SessionExpiredError if the session ends during
+        the call; the next call opens a new one."""
         return self._loop.run(
             self._inner.claim(
                 queues,

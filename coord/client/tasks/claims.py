@@ -6,19 +6,22 @@ to the callers in order. If nobody waits for a task any more, because the caller
 its time was over when the reply came, the client releases it at once. That gives the task back
 without counting the attempt. A poll that nobody waits for is cut short. Its call is cancelled, and
 repeated once without waiting, under the same sequence. The cluster may have handed out tasks
-already, and it answers a repeat with the same ones.
+already, and it answers a repeat with the same ones. For the same reason, a poll that fails goes to
+the background cleanup (`coord.client.tasks.cleanup`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
+from coord.client.context import ClientContext
 from coord.client.journal_types import JOURNAL_FORMAT
-from coord.client.session import Session, SessionKeeper
+from coord.client.session import Session
 from coord.client.tasks.batching import let_callers_go_on
+from coord.client.tasks.cleanup import is_unanswered
 from coord.client.tasks.convert import gang_of, handover_from
 from coord.client.tasks.methods import CLAIM
 from coord.client.transport.alarm import Alarm
@@ -28,7 +31,7 @@ from coord.client.transport.errors import (
     OutcomeUnknownError,
     SessionExpiredError,
 )
-from coord.client.transport.retry import SHARED_CALL_GRACE_S, Caller, Deadline, latest
+from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
 from coord.client.types import ClaimedTask
 from coord.common import clock
 from coord.common.records import dataclass
@@ -56,32 +59,23 @@ class _Waiting:
     asked: bool = False  # a call for it is under way, or was
 
 
-Release = Callable[[Sequence[ClaimedTask]], Awaitable[None]]
-
-
 class ClaimLine:
-    """The line of callers that wait for tasks on the same terms."""
+    """The line of callers that wait for tasks on the same terms. It is listed in `lines` for as
+    long as it has a caller or a poll."""
 
     def __init__(
-        self, terms: ClaimTerms, caller: Caller, keeper: SessionKeeper, release: Release
+        self, terms: ClaimTerms, core: ClientContext, lines: dict[ClaimTerms, ClaimLine]
     ) -> None:
         self._terms = terms
-        self._caller = caller
-        self._keeper = keeper
-        self._release = release
+        self._caller = core.caller
+        self._keeper = core.keeper
+        self._cleanup = core.task_cleanup
+        self._lines = lines
         self._line: dict[_Waiting, None] = {}  # in order of arrival
         self._driver: asyncio.Task[None] | None = None
         self._loop = asyncio.get_running_loop()
         self._alarm = Alarm(self._end_late)
         self._polling: asyncio.Timeout | None = None  # of a call that waits at the cluster
-        self._giving_back: set[asyncio.Future[None]] = set()
-
-    @property
-    def idle(self) -> bool:
-        return not self._line and not self._giving_back and self._driver_is_done()
-
-    def _driver_is_done(self) -> bool:
-        return self._driver is None or self._driver.done()
 
     async def claim(self, max_tasks: int, wait_ms: int, timeout_ms: int) -> list[ClaimedTask]:
         """Return up to `max_tasks` tasks, or none when there was no task within `wait_ms`."""
@@ -89,7 +83,8 @@ class ClaimLine:
         until_s = deadline.at_s - timeout_ms / 1_000
         waiting = _Waiting(max_tasks, until_s, deadline, self._loop.create_future())
         self._line[waiting] = None
-        if self._driver_is_done():
+        if self._driver is None:
+            self._lines[self._terms] = self
             self._driver = self._loop.create_task(self._drive())
         self._alarm.ring_by(self._due_s(waiting))
         answer = waiting.answer
@@ -97,7 +92,7 @@ class ClaimLine:
             return await answer
         except asyncio.CancelledError:
             if answer.done() and not answer.cancelled() and not answer.exception():
-                self._give_back(answer.result())
+                self._cleanup.release_tasks(answer.result())
             raise
         finally:
             if waiting in self._line:
@@ -112,11 +107,9 @@ class ClaimLine:
 
     async def close(self) -> None:
         self._dismiss()
-        pending = {*self._giving_back, *([self._driver] if self._driver else [])}
-        for task in pending:
-            task.cancel()
-        if pending:
-            await asyncio.wait(pending)
+        if self._driver is not None:
+            self._driver.cancel()
+            await asyncio.wait({self._driver})
 
     async def _drive(self) -> None:
         while self._line:
@@ -135,6 +128,7 @@ class ClaimLine:
                 self._hand_out(tasks, asked)
             if self._line:
                 await let_callers_go_on()
+        del self._lines[self._terms]
 
     async def _poll(self, asked: Sequence[_Waiting]) -> list[ClaimedTask]:
         """Make one call for all of them, under one sequence however often it is repeated."""
@@ -155,18 +149,26 @@ class ClaimLine:
     async def _poll_in(
         self, session: Session, asked: Sequence[_Waiting], wait_ms: int, deadline: Deadline
     ) -> list[ClaimedTask]:
-        with await session.begin(deadline, patient=wait_ms > 0) as ticket:
-            request = pb.ClaimRequest(
-                header=ticket.header(),
-                queues=self._terms.queues,
-                max_tasks=min(sum([w.max_tasks for w in asked]), MAX_CLAIM_TASKS),
-                lease_ttl_ms=self._terms.lease_ttl_ms,
-                wait_ms=wait_ms,
-                worker=self._terms.worker,
-                journal_format=JOURNAL_FORMAT,
-            )
-            asked_at_s = clock.now_s()
+        request = pb.ClaimRequest(
+            queues=self._terms.queues,
+            max_tasks=min(sum([w.max_tasks for w in asked]), MAX_CLAIM_TASKS),
+            lease_ttl_ms=self._terms.lease_ttl_ms,
+            wait_ms=wait_ms,
+            worker=self._terms.worker,
+            journal_format=JOURNAL_FORMAT,
+        )
+        ticket = await session.begin(deadline, patient=wait_ms > 0)
+        request.header.CopyFrom(ticket.header())
+        asked_at_s = clock.now_s()
+        try:
             reply = await self._call_while_wanted(request, deadline)
+        except BaseException as error:
+            if isinstance(error, CoordError) and is_unanswered(error):
+                self._cleanup.undo_claim(ticket, request)
+            else:
+                ticket.settle()
+            raise
+        ticket.settle()
         return [
             claimed_task(task, session.session_id, asked_at_s, reply.header.cluster_id)
             for task in reply.tasks
@@ -204,9 +206,9 @@ class ClaimLine:
                 if not waiting.answer.done():
                     waiting.answer.set_result(own)
                 else:
-                    self._give_back(own)
+                    self._cleanup.release_tasks(own)
                 self._leave(waiting)
-        self._give_back(tasks[begin:])
+        self._cleanup.release_tasks(tasks[begin:])
 
     def _leave(self, waiting: _Waiting) -> None:
         """Take a caller out of the line. After the last one, cut the poll short."""
@@ -236,12 +238,6 @@ class ClaimLine:
             elif not waiting.answer.done():
                 waiting.answer.set_result([])
         return next_s
-
-    def _give_back(self, tasks: Sequence[ClaimedTask]) -> None:
-        if tasks:
-            giving = asyncio.ensure_future(self._release(tasks))
-            self._giving_back.add(giving)
-            giving.add_done_callback(self._giving_back.discard)
 
 
 def claimed_task(

@@ -11,6 +11,7 @@ from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
 from coord.client.name_lists import name_list
 from coord.client.tasks.batching import Batcher
+from coord.client.tasks.cleanup import is_unanswered
 from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
 from coord.client.tasks.methods import COMPLETE, FAIL, HEARTBEAT, RELEASE
 from coord.client.transport.channel import ClientMethod, Rep, Req
@@ -191,6 +192,9 @@ class HeldTasks:
         To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
         the worker's code. The task then waits for a worker with different code. `restart` empties
         the task's journal and gives its handler a new input, as in `ctx.restart`.
+
+        If the call is cancelled or the cluster cannot be reached, the client repeats a release
+        without `restart` in the background, until it has an answer or the session ends.
         """
         message = pb.ReleaseItem(
             task_id=task.task_id,
@@ -200,7 +204,20 @@ class HeldTasks:
             rejected_by=rejected_by,
             restart=restart,
         )
-        return checked(await self._ask_item(self._releases, message, timeout_ms))
+        cleanup = self._core.task_cleanup
+        earlier = cleanup.release_in_progress((task.task_id, task.fencing_token))
+        try:
+            outcome = await self._ask_item(self._releases, message, timeout_ms)
+        except (CoordError, asyncio.CancelledError) as error:
+            if restart is None and (not isinstance(error, CoordError) or is_unanswered(error)):
+                cleanup.release(message)
+            raise
+        if outcome.error is not None and earlier is not None:
+            # This call is the caller's own retry, and the one in the background may have won.
+            await asyncio.wait({earlier}, timeout=self._core.timeout_or_default(timeout_ms) / 1_000)
+            if earlier.done() and not earlier.cancelled():
+                outcome = earlier.result() or outcome
+        return checked(outcome)
 
     async def _close(self) -> None:
         batchers: list[Batcher[Any, Any]] = [
@@ -230,13 +247,17 @@ class HeldTasks:
         return done
 
     async def _give_back(self, tasks: Sequence[ClaimedTask]) -> None:
+        """Release tasks that no caller has received. If that fails, continue in the background."""
         messages = [
             pb.ReleaseItem(task_id=task.task_id, fencing_token=task.fencing_token) for task in tasks
         ]
         try:
             await self._ask_items(self._releases, messages, None)
         except CoordError:
-            return  # then their leases run out
+            self._core.task_cleanup.release_tasks(tasks)
+        except asyncio.CancelledError:
+            self._core.task_cleanup.release_tasks(tasks)
+            raise
 
     async def _send_heartbeat(
         self, items: Sequence[pb.HeartbeatItem], deadline: Deadline

@@ -87,7 +87,7 @@ async def _load(core: ClientContext, task: ClaimedTask) -> ClaimedTask:
 
 async def _give_up(held: HeldTasks, task: ClaimedTask, error: CoordError) -> None:
     why = f"the task's input could not be read: {error.message}"
-    with contextlib.suppress(CoordError):  # the lease is lost, or expires
+    with contextlib.suppress(CoordError):  # a release is repeated; otherwise the lease expires
         if error.retryable or isinstance(error, IndefiniteError):
             await held.release(task, delay_ms=_AGAIN_MS, reason=why)
         else:

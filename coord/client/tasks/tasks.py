@@ -199,24 +199,17 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
         empty if none are available. `timeout_ms` is added to `wait_ms`.
 
-        If the call is cancelled, any tasks that it already claimed are released. Raises
-        SessionExpiredError if the session ends during the call; the next call opens a new one.
+        If the call fails or is cancelled, the client releases any tasks that it already claimed,
+        as soon as the cluster can be reached. Raises SessionExpiredError if the session ends during
+        the call; the next call opens a new one.
         """
         wait_ms = to_ms(wait_ms)
         self._core.check_usable()
         if isinstance(queues, str):
             raise TypeError("queues must be a list of names, not a single string")
         terms = ClaimTerms(tuple(queues), to_ms(lease_ttl_ms), worker, wait_ms > 0)
-        line = self._claims.get(terms)
-        if line is None:
-            line = ClaimLine(terms, self._core.caller, self._core.keeper, self._give_back)
-            self._claims[terms] = line
-        try:
-            timeout_ms = self._core.timeout_or_default(timeout_ms)
-            tasks = await line.claim(max_tasks, wait_ms, timeout_ms)
-        finally:
-            if line.idle:
-                self._claims.pop(terms, None)
+        line = self._claims.get(terms) or ClaimLine(terms, self._core, self._claims)
+        tasks = await line.claim(max_tasks, wait_ms, self._core.timeout_or_default(timeout_ms))
         if not any(map(loading.has_pointers, tasks)):
             return tasks
         try:
@@ -588,6 +581,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         await asyncio.gather(*(work._close() for work in list(self._works)))
         await asyncio.gather(self._submits.close(), self._strict_submits.close())
         await asyncio.gather(*(one.close() for one in self._child_submits.values()))
+        await self._core.task_cleanup.close()
         await super()._close()
 
     def _batcher(

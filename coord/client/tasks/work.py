@@ -246,25 +246,32 @@ class Work(HeldTasks):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_STOP_TIMEOUT_S):
                     await self.stop()
-            await self._give_back([*self._arrived.values(), *self._stop_loading()])
+            await self._give_back(self._take_unconsumed())
         finally:
             await self._close()
 
     async def _close(self) -> None:
         """End at once. The client calls this too."""
-        self._stop_loading()
         self._admission.stop()
         if self._unsubscribe is not None:
             self._unsubscribe()
         if self._error is None:
             self._error = ClientClosedError("the worker has left", "CLIENT_CLOSED")
-        if self._runner is not None:
-            self._runner.cancel()
-            await asyncio.gather(self._runner, return_exceptions=True)
+        try:
+            if self._runner is not None:
+                self._runner.cancel()
+                await asyncio.gather(self._runner, return_exceptions=True)
+            await self._link.close()
+        finally:
+            self._core.task_cleanup.release_tasks(self._take_unconsumed())
         await self._emitter.close()
-        await self._link.close()
         await super()._close()
         self._changed()
+
+    def _take_unconsumed(self) -> list[ClaimedTask]:
+        """Remove and return the tasks that have arrived but were never passed to a caller."""
+        arrived, self._arrived = self._arrived, {}
+        return [*arrived.values(), *self._stop_loading()]
 
     async def _run(self) -> None:
         try:

@@ -25,7 +25,7 @@ from coord.client.context import ClientContext
 from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, Ticket
 from coord.client.tasks.convert import ending_task, lost_task
-from coord.client.tasks.methods import CLAIM, HEARTBEAT, RELEASE
+from coord.client.tasks.methods import CLAIM, HEARTBEAT
 from coord.client.tasks.slots import Key, Slots
 from coord.client.tasks.work_stream import PATH, WorkStream
 from coord.client.transport.channel import ClientMethod, Connection, Rep, Req
@@ -54,7 +54,6 @@ _RESTOCK_S: Final = 0.1
 # The time for which the link does not ask a node that stops again: it may still lead.
 _AWAY_S: Final = 2.0
 _STOP_WITHIN_S: Final = 10.0
-_NO_LEASE: Final = pb.ReleaseItem(task_id="t0")  # no task has this ID
 _SPREAD_S: Final = 2.0  # for each unit of `Discovery.crowding` above 1
 
 
@@ -110,6 +109,7 @@ class WorkLink:
         self._session: Session | None = None  # of the stream
         self._connection: Connection | None = None  # that it is on
         self._handed: dict[int, _Handed] = {}  # by sequence
+        self._unaccounted: list[Ticket] = []  # of streams that have ended
         self._leaving = False  # the node of this stream
         self._left: Connection | None = None
         self._left_until_s = 0.0
@@ -217,10 +217,14 @@ class WorkLink:
             self._start(stream.close(gone))
 
     async def close(self) -> None:
-        """End at once. The caller of `run` ends that."""
+        """End at once. The caller of `run` ends that. The client releases in the background what
+        was claimed under sequences that are not accounted for."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
+        while self._unaccounted:
+            ticket = self._unaccounted.pop()
+            self._core.task_cleanup.undo_claim(ticket, self._claim_request(ticket, 1))
         await asyncio.gather(*tasks, return_exceptions=True)
 
     # ---- one stream
@@ -383,6 +387,7 @@ class WorkLink:
         handed = [self._handed.pop(sequence) for sequence in sorted(self._handed)]
         if slots and handed and not session.lost.is_set():
             self._recovering += 1
+            self._unaccounted += [one.ticket for one in handed]
             self._start(self._recover(session, handed, slots))
             return
         for one in handed:
@@ -392,29 +397,25 @@ class WorkLink:
 
     async def _recover(self, session: Session, handed: Sequence[_Handed], slots: int) -> None:
         try:
-            revoked = await asyncio.gather(*[self._revoke(session, one.ticket) for one in handed])
+            revoked = await asyncio.gather(*[self._revoke(one.ticket) for one in handed])
             for one, is_revoked in zip(handed, revoked, strict=True):
-                with one.ticket as ticket:
-                    # All slots are filled, so nothing else can have been claimed.
-                    if slots and not is_revoked and not session.lost.is_set():
-                        slots -= await self._claim_again(session, ticket, one.at_s, slots)
+                # Once all slots are filled, nothing else can have been claimed.
+                if slots and not is_revoked:
+                    slots -= await self._claim_again(session, one.ticket, one.at_s, slots)
+                self._unaccounted.remove(one.ticket)
+                one.ticket.settle()
         finally:
             self._recovering -= 1
             self._slots.give(slots)
             self.speak()
             self._listener.changed()
 
-    async def _revoke(self, session: Session, ticket: Ticket) -> bool:
-        """Use up a sequence. Return False if a claim may have used it before."""
-        request = pb.ReleaseRequest(header=ticket.header(), items=[_NO_LEASE])
-        return session.detects_reuse and await self._insist(session, RELEASE, request) is not None
+    async def _revoke(self, ticket: Ticket) -> bool:
+        return await self._core.task_cleanup.revoke(ticket)
 
-    async def _claim_again(
-        self, session: Session, ticket: Ticket, since_s: float, slots: int
-    ) -> int:
-        """Return how many tasks came under this sequence."""
+    def _claim_request(self, ticket: Ticket, slots: int) -> pb.ClaimRequest:
         terms = self._terms
-        request = pb.ClaimRequest(
+        return pb.ClaimRequest(
             header=ticket.header(),
             queues=terms.queues,
             max_tasks=slots,
@@ -422,27 +423,19 @@ class WorkLink:
             worker=terms.worker,
             journal_format=JOURNAL_FORMAT,
         )
-        reply = await self._insist(session, CLAIM, request)
+
+    async def _claim_again(
+        self, session: Session, ticket: Ticket, since_s: float, slots: int
+    ) -> int:
+        """Return how many tasks came under this sequence."""
+        request = self._claim_request(ticket, slots)
+        reply = await self._core.task_cleanup.repeat(session, CLAIM, request)
         if reply is None:
             return 0  # perhaps forgotten: if it brought tasks, their leases run out
         for task in reply.tasks:
             self._slots.fill_taken((task.task_id, task.fencing_token))
             self._listener.arrived(task, session.session_id, since_s, reply.header.cluster_id)
         return len(reply.tasks)
-
-    async def _insist(
-        self, session: Session, method: ClientMethod[Req, Rep], request: Req
-    ) -> Rep | None:
-        """Repeat a request until it has a response. Return None if it is refused for good."""
-        while True:
-            try:
-                return await self._caller.call(method, request, Deadline(self._core.timeout_ms))
-            except SessionExpiredError:
-                self._core.keeper.lost(session)
-                return None
-            except CoordError as error:
-                if not error.retryable:
-                    return None
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
