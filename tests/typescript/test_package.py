@@ -31,7 +31,7 @@ for (const file of files) {
   console.log(Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString("hex"));
 }
 """
-SLOW_FILES = "control", "features", "handover", "locks", "mistakes", "process", "retrying"
+SLOW_FILES = "control", "features", "handover", "locks", "mistakes", "outage", "process", "retrying"
 
 
 def run(*command, cwd=SDK, **env):

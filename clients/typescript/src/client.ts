@@ -3,7 +3,7 @@
 import { upload } from "./blobs.js";
 import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
-import { type Lock, type LockGrant, acquire } from "./lock.js";
+import { type Lock, type LockGrant, type Waiters, acquire } from "./lock.js";
 import { findTask } from "./outcome.js";
 import * as pb from "./protocol.js";
 import { Run } from "./run.js";
@@ -25,6 +25,7 @@ export class Client {
   readonly access: () => Access; // a function, so that logging a client does not show its token
   readonly #sessions: Sessions;
   readonly #locks = new Set<Lock>();
+  readonly #waiters: Waiters = { sessions: new Set(), isClosed: false };
 
   /** Connects when the first request is made. */
   constructor(options: ClientOptions = {}) {
@@ -74,7 +75,7 @@ export class Client {
     name: string,
     { waitMs = Infinity, ttlMs = 15_000 }: { waitMs?: number; ttlMs?: number } = {},
   ): Promise<Lock> {
-    const lock = await acquire(this.#sessions.transport, name, waitMs, ttlMs);
+    const lock = await acquire(this.#sessions.transport, this.#waiters, name, waitMs, ttlMs);
     if (!lock.abortSignal.aborted) this.#locks.add(lock);
     lock.abortSignal.addEventListener("abort", () => this.#locks.delete(lock));
     return lock;
@@ -99,9 +100,11 @@ export class Client {
     return this.#change(key, { request: { case: "requestDeleteRange", value: { key: Buffer.from(key) } } }, options);
   }
 
-  /** Releases the client's locks and disconnects, so that the process can exit. */
+  /** Releases the client's locks, ends its waits for locks, and disconnects, so that the process can exit. */
   async close(): Promise<void> {
-    await Promise.all([this.#sessions.close(), ...[...this.#locks].map((lock) => lock.release())]);
+    this.#waiters.isClosed = true;
+    const closing = [...this.#waiters.sessions].map((session) => session.close());
+    await Promise.all([this.#sessions.close(), ...closing, ...[...this.#locks].map((lock) => lock.release())]);
     this.#sessions.transport.close();
   }
 

@@ -57,12 +57,32 @@ export function warnOfSessionLock(
   );
 }
 
+/**
+ * The sessions in which a client waits for locks. It closes them when it is closed.
+ * @internal
+ */
+export interface Waiters {
+  readonly sessions: Set<Session>;
+  isClosed: boolean;
+}
+
 /** @internal */
-export async function acquire(transport: Transport, name: string, waitMs: number, ttlMs: number): Promise<Lock> {
+export async function acquire(
+  transport: Transport,
+  waiters: Waiters,
+  name: string,
+  waitMs: number,
+  ttlMs: number,
+): Promise<Lock> {
   const scope = currentScope();
   const deadline = performance.now() + waitMs;
   const session = await Session.open(transport, { ttlMs });
+  const checkOpen = () => {
+    if (waiters.isClosed) throw new CoordError("CLOSED", "the client is closed");
+  };
+  waiters.sessions.add(session);
   try {
+    checkOpen();
     do {
       const pollMs = duration(Math.min(MAX_WAIT_MS, deadline - performance.now()), "waitMs");
       const { acquired, fencingToken } = await session.write(
@@ -70,6 +90,7 @@ export async function acquire(transport: Transport, name: string, waitMs: number
         { name, holder: PROCESS_NAME, waitMs: BigInt(pollMs) },
         { waitMs: pollMs },
       );
+      checkOpen();
       if (!acquired) continue;
       const lock = within(undefined, () => hold(session, name, fencingToken, ttlMs));
       scope?.owner.sessionLocks.set(lock, scope.step);
@@ -84,7 +105,10 @@ export async function acquire(transport: Transport, name: string, waitMs: number
     throw new TimeoutError(`lock "${name}" was not free within ${waitMs} ms`);
   } catch (error) {
     await session.close();
+    checkOpen();
     throw error;
+  } finally {
+    waiters.sessions.delete(session);
   }
 }
 

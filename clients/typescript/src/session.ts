@@ -6,10 +6,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CoordError, hasReason } from "./errors.js";
 import * as pb from "./protocol.js";
 import { within } from "./scope.js";
-import type { CallOptions, Transport } from "./transport.js";
+import { type CallOptions, type Transport, isRetryable } from "./transport.js";
 import { uint64 } from "./values.js";
 
 export const PROCESS_NAME = `${hostname()}:${process.pid}`;
+const CLOSE_TIMEOUT_MS = 2_000;
+const CLOSE_AGAIN_MS = 500;
 type Settings = { ttlMs: number; kind?: string; name?: string; queues?: string[]; slots?: number };
 
 export class Session {
@@ -17,6 +19,7 @@ export class Session {
   readonly #unanswered = new Set<bigint>(); // in ascending order
   readonly #timer: NodeJS.Timeout;
   #lastSequence = 0n;
+  #closing: Promise<void> | undefined;
 
   private constructor(
     readonly transport: Transport,
@@ -72,13 +75,24 @@ export class Session {
     }
   }
 
-  /** Never fails: a session that cannot be closed expires. */
-  async close(): Promise<void> {
+  /**
+   * Never fails. A session does not expire while the cluster is down, so a close without an answer is repeated in the
+   * background, until it has one or the transport is closed.
+   */
+  close(): Promise<void> {
     this.hasEnded = true;
     clearInterval(this.#timer);
-    await this.transport
-      .call(pb.Sessions.method.close, { sessionId: this.id }, { timeoutMs: 2_000 })
-      .catch(() => undefined);
+    return (this.#closing ??= this.#tryToClose(CLOSE_TIMEOUT_MS));
+  }
+
+  async #tryToClose(timeoutMs: number): Promise<void> {
+    try {
+      await this.transport.call(pb.Sessions.method.close, { sessionId: this.id }, { timeoutMs });
+    } catch (error) {
+      if (!isRetryable(error) && !hasReason(error, "INTERNAL")) return;
+      // Single attempts, so that the process can exit between them.
+      within(undefined, () => setTimeout(() => void this.#tryToClose(0), CLOSE_AGAIN_MS).unref());
+    }
   }
 
   #note(error: unknown): void {
