@@ -23,7 +23,7 @@ from coord.client.transport.errors import from_reason
 from tests.support.rpc import local_node
 from tests.support.virtual_time import MemoryPort, on_virtual_time
 
-pytestmark = on_virtual_time
+pytestmark = [on_virtual_time, pytest.mark.slow]
 
 HOUR_MS = 3_600_000
 OUTAGE_S = 8

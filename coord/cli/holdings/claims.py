@@ -9,11 +9,12 @@ from typing import Annotated
 import typer
 
 from coord.cli.exits import LOST, NOTHING_TO_DO, CommandError
+from coord.cli.holdings.acquiring import acquiring
 from coord.cli.keys.grants import LONGEST_WAIT_MS, this_process
 from coord.cli.output import Lines, bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote
 from coord.cli.values import payload_argument, text_argument
-from coord.client.holdings.handles import DEFAULT_TTL_MS, Handle, Handles, LostError, Outcome
+from coord.client.holdings.handles import DEFAULT_TTL_MS, Claim, Handle, Handles, LostError, Outcome
 from coord.client.holdings.paths import worktree_label
 from coord.client.holdings.sessions import HoldingSessions
 from coord.common.terminal.options import whole
@@ -25,11 +26,11 @@ HandleText = Annotated[
 
 
 @asynccontextmanager
-async def _handles(cli: Remote, ttl_ms: int = DEFAULT_TTL_MS) -> AsyncIterator[Handles]:
+async def _handles(cli: Remote) -> AsyncIterator[Handles]:
     labels = {"worktree": worktree_label(current_worktree())}
     async with cli.client() as client:
         try:
-            yield Handles(HoldingSessions(client, labels, attached=False), ttl_ms)
+            yield Handles(HoldingSessions(client, labels, attached=False))
         except LostError as error:
             raise CommandError(str(error), LOST) from None
 
@@ -65,10 +66,16 @@ async def claim(
 
     The exit code is 4 if no task is ready."""
     name = this_process() if holder is None else holder
-    async with _handles(cli, ttl_ms) as handles:
-        found = await handles.claim(name, queue, wait_ms, reuse=holder is not None)
-    if found is None:
-        raise CommandError(f"no task is ready in queue {queue!r}", NOTHING_TO_DO)
+    async with acquiring(cli) as sessions:
+        found = await Handles(sessions, ttl_ms).claim(
+            name, queue, wait_ms, reuse=holder is not None
+        )
+        if found is None:
+            raise CommandError(f"no task is ready in queue {queue!r}", NOTHING_TO_DO)
+        _report_claim(cli, queue, found)
+
+
+def _report_claim(cli: Remote, queue: str, found: Claim) -> None:
     task = found.task
     facts = {
         "handle": str(found.handle),

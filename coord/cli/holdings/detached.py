@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from coord.cli.exits import LOST, USAGE, CommandError
+from coord.cli.holdings.acquiring import acquiring
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote
 from coord.client import Client
@@ -69,9 +70,7 @@ async def acquire(
     """Acquire or renew locks, and leave them held."""
     if holder is None:
         raise CommandError("--detach needs --holder WHO, which renews and releases the lock", USAGE)
-    labels = {"worktree": worktree_label(current_worktree())}
-    async with cli.client() as client:
-        sessions = HoldingSessions(client, labels, attached=False)
+    async with acquiring(cli) as sessions:
 
         async def attempt(wait_ms: int) -> lock_sets.LockSet:
             lease_ms = ttl_ms or DEFAULT_TTL_MS
@@ -89,6 +88,11 @@ async def acquire(
                 held = await attempt(wait_ms)
         except BusyLockError as error:
             raise CommandError(f"nothing was locked: {error}") from None
+        _report(cli, locks, held, ttl_ms)
+
+
+def _report(cli: Remote, locks: Wanted, held: lock_sets.LockSet, ttl_ms: int | None) -> None:
+    holder = held.session.name
     lease_ms, what = held.session.ttl_ms, holding_of(held.session).what
     if ttl_ms not in (None, lease_ms):
         note(f"warning: a renewal keeps the TTL of {duration(lease_ms)}; release to change it")

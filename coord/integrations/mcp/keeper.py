@@ -15,6 +15,7 @@ from coord.client.holdings.handles import Handle, Handles, LockLostError, LostEr
 from coord.client.holdings.listing import rounded
 from coord.client.holdings.paths import Worktree, worktree_label
 from coord.client.holdings.sessions import HoldingSessions
+from coord.client.holdings.undoing import UndoableSessions
 from coord.common import clock
 
 _ATTACHED_TTL_MS: Final = 30_000
@@ -44,7 +45,9 @@ class Keeper:
         self._attached = attached
         self._ttl_ms = min(idle_ms, _ATTACHED_TTL_MS) if attached else idle_ms
         labels = {"worktree": worktree_label(worktree), "idle_ms": str(idle_ms) if attached else ""}
-        self.handles = Handles(HoldingSessions(client, labels, attached=attached), self._ttl_ms)
+        self._sessions = HoldingSessions(client, labels, attached=attached)
+        self.handles = Handles(self._sessions, self._ttl_ms)
+        self._undoing: dict[str, asyncio.Task[None]] = {}  # by holder
         self._kept: dict[Handle, _Kept] = {}
         self._turns: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
         self._renewing: asyncio.Task[None] | None = None
@@ -91,6 +94,26 @@ class Keeper:
         """Run blocks with an equal key one at a time, so that a repeat sees the first's effect."""
         async with self._turns.setdefault(key, asyncio.Lock()):
             yield
+
+    @contextlib.asynccontextmanager
+    async def acquiring(self, holder: str) -> AsyncIterator[Handles]:
+        """Yield the handles with which to claim or lock, during the holder's turn. If the block
+        fails or is cancelled, release what it has acquired."""
+        if (earlier := self._undoing.get(holder)) is not None:
+            await asyncio.wait({earlier})  # it could close a session that this call takes over
+        sessions = UndoableSessions(self._sessions)
+        try:
+            yield Handles(sessions, self._ttl_ms)
+        except BaseException as error:
+            # A separate task, because the MCP library cancels every await of a cancelled call.
+            undoing = self._undoing[holder] = asyncio.create_task(sessions.undo())
+            undoing.add_done_callback(lambda _: self._undoing.pop(holder))
+            await asyncio.wait({undoing})
+            if sessions.created and isinstance(error, CoordError):
+                error.message += (
+                    "; you may hold what you asked for, so repeat this call to get its handle"
+                )
+            raise
 
     async def use(self, holder: str, *, ending: Handle | None = None) -> None:
         """Renew a holder's handles. Raises LostError, once, for each that it has lost.

@@ -125,7 +125,8 @@ class _Tools:
         `holders` during long work. If any tool's error starts with LOST, stop that work."""
         async with self._keeper.turn(holder):
             await self._use(holder)
-            found = await self._handles.claim(holder, queue, wait_ms, reuse=True)
+            async with self._keeper.acquiring(holder) as handles:
+                found = await handles.claim(holder, queue, wait_ms, reuse=True)
             if found is None:
                 return await self._reply(
                     holder, {"task": None, "note": await self._why_none(queue)}
@@ -266,7 +267,8 @@ class _Tools:
         async with self._keeper.turn(holder):
             await self._use(holder, given)
             try:
-                held, repeated = await self._handles.lock(holder, wanted, purpose, wait_ms, given)
+                async with self._keeper.acquiring(holder) as handles:
+                    held, repeated = await handles.lock(holder, wanted, purpose, wait_ms, given)
             except BusyLockError as error:
                 return await self._reply(holder, _refusal(holder, error))
             self._keeper.keep(held, holder)

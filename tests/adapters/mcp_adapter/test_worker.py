@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -23,6 +24,7 @@ from coord.integrations.mcp.keeper import Keeper
 from coord.integrations.mcp.worker import worker_server
 from coord.testing import LocalCluster
 from tests.support.assistants import call_tool
+from tests.support.failing_commands import Calls, held
 
 pytestmark = pytest.mark.slow
 
@@ -273,3 +275,60 @@ async def test_prose_arrives_as_text_in_any_common_encoding(cluster: LocalCluste
         assert (await shown("a café".encode("latin-1")))["payload"] == "a café"
         for data in (b"\x89PNG\r\n\x1a\n", b"\xff\0\0\0", "Исправь тест".encode("cp1251")):
             assert "payload_base64" in await shown(data)
+
+
+@pytest.mark.parametrize("tool", ["claim", "lock"])
+@pytest.mark.parametrize(("cancelled", "outage_s"), [(True, 0), (False, 13), (False, 600)])
+async def test_a_tool_that_fails_at_any_call_holds_nothing_unreported(
+    cluster: LocalCluster, monkeypatch, tool: str, cancelled: bool, outage_s: int
+) -> None:
+    calls, more = Calls(cluster, monkeypatch), {"paths": ["a"], "purpose": ""}
+    task_id = await submit(cluster)
+    async with (
+        Client(cluster.client.endpoints, timeout_ms=10_000) as own,
+        Keeper(own, 3_600_000, None, attached=False) as keeper,
+        mcp.Client(worker_server(keeper)) as client,
+    ):
+        for at in itertools.count():
+            holder = f"ann{at}"
+            call = partial(call_tool, client, tool, holder=holder, **more if tool == "lock" else {})
+            running = asyncio.ensure_future(call())
+            calls.arm(at, outage_s, running.cancel if cancelled else lambda: None)
+            await asyncio.wait({running})
+            await cluster.advance(1)
+            if keeper.handles_of(holder):
+                break
+            calls.arm(-1, 0)
+            if outage_s == 600 and "repeat this call" in running.result():
+                ending = "release" if tool == "claim" else "unlock"
+                handle = (await call())["handle"]
+                delay = {"delay_ms": 0} if tool == "claim" else {}
+                await call_tool(client, ending, handle=handle, **delay)
+            assert await held(cluster.client) == [], at
+            assert (await cluster.client.tasks.get(task_id)).lost_leases == 0
+        assert at >= 4
+
+
+async def test_a_cancelled_lock_leaves_the_earlier_locks_of_its_handle(
+    cluster: LocalCluster, monkeypatch
+) -> None:
+    calls = Calls(cluster, monkeypatch)
+    async with (
+        Client(cluster.client.endpoints) as own,
+        Keeper(own, 3_600_000, None, attached=False) as keeper,
+        mcp.Client(worker_server(keeper)) as client,
+    ):
+        lock = partial(call_tool, client, "lock", holder="ann", purpose="")
+        for at in itertools.count():
+            handle = (await lock(paths=["a"]))["handle"]
+            running = asyncio.ensure_future(lock(paths=["b"], handle=handle))
+            calls.arm(at, 0, running.cancel)
+            await asyncio.wait({running})
+            await cluster.advance(1)
+            if not calls.hit:
+                break
+            calls.arm(-1, 0)
+            assert await path_holders(cluster.client, ["a"]), at
+            assert not await path_holders(cluster.client, ["b"]), at
+            reply = await call_tool(client, "unlock", handle=handle)
+            assert await held(cluster.client) == [], (at, reply)
