@@ -127,10 +127,9 @@ class _Tools:
             await self._use(holder)
             async with self._keeper.acquiring(holder) as handles:
                 found = await handles.claim(holder, queue, wait_ms, reuse=True)
+                extra = await self._reply(holder, {})  # here, so that a cancellation is undone
             if found is None:
-                return await self._reply(
-                    holder, {"task": None, "note": await self._why_none(queue)}
-                )
+                return {"task": None, "note": await self._why_none(queue)} | extra
             self._keeper.keep(found.handle, holder)
         task = found.task
         reply: Json = {"task": task.task_id, "handle": str(found.handle), "attempt": task.attempt}
@@ -145,7 +144,7 @@ class _Tools:
         elif earlier := task.handover:
             reply["earlier_attempt"] = {"by": earlier.worker, "ended": _row(earlier.reason)}
             reply["note"] = "An earlier attempt did not finish. Check for work that it has left."
-        return await self._reply(holder, reply)
+        return reply | extra
 
     async def _why_none(self, queue: str) -> str:
         note = f"No task is ready in queue {queue!r}."
@@ -269,20 +268,22 @@ class _Tools:
             try:
                 async with self._keeper.acquiring(holder) as handles:
                     held, repeated = await handles.lock(holder, wanted, purpose, wait_ms, given)
+                    extra = await self._reply(holder, await self._hook_warning())
             except BusyLockError as error:
                 return await self._reply(holder, _refusal(holder, error))
             self._keeper.keep(held, holder)
         reply: Json = {"locked": True, "handle": str(held)}
-        if (tree := self._keeper.worktree) and (
-            text := await asyncio.to_thread(hook_warning, tree)
-        ):
-            reply["warning_for_your_user"] = text
         if repeated and given is None:
             reply["note"] = (
                 f"{holder!r} already held these paths. If you did not lock them, another assistant"
                 " has your name: do not edit them, and use another name."
             )
-        return await self._reply(holder, reply)
+        return reply | extra
+
+    async def _hook_warning(self) -> Json:
+        tree = self._keeper.worktree
+        text = await asyncio.to_thread(hook_warning, tree) if tree else ""
+        return {"warning_for_your_user": text} if text else {}
 
     async def unlock(
         self, handle: Annotated[str, Field(description="The `handle` that `lock` returned.")]

@@ -296,7 +296,7 @@ async def test_a_tool_that_fails_at_any_call_holds_nothing_unreported(
             calls.arm(at, outage_s, running.cancel if cancelled else lambda: None)
             await asyncio.wait({running})
             await cluster.advance(1)
-            if keeper.handles_of(holder):
+            if not running.cancelled() and isinstance(running.result(), dict):
                 break
             calls.arm(-1, 0)
             if outage_s == 600 and "repeat this call" in running.result():
