@@ -7,11 +7,9 @@ which a new chain begins (`coord.storage.backup.pieces`). The log never waits fo
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from concurrent.futures import Future
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import field
-from threading import Thread
 from typing import Final, TypeVar
 
 import structlog
@@ -23,20 +21,16 @@ from coord.node.codec.envelope import decode_envelope
 from coord.node.config import ServerConfig
 from coord.node.rpc.services.context import Backend
 from coord.node.rpc.version import VERSION
-from coord.replication.engine.log import entry_size
-from coord.replication.entry_kinds import REGULAR
-from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.membership import voters_setting
-from coord.replication.port import ReplicationError, Role
+from coord.replication.port import AppliedEntry, KeepsLog, ReplicationError, Role
 from coord.storage.backup.destination import Destination
-from coord.storage.backup.encryption import BackupKey, read_key
+from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.listing import list_destination
-from coord.storage.backup.locations import open_destination
 from coord.storage.backup.manifest import LOG, Manifest
 from coord.storage.backup.periods import Period
 from coord.storage.backup.pieces import Piece, write_piece
-from coord.storage.wal import Entry
+from coord.storage.backup.store import BackupStore
 
 T = TypeVar("T")
 
@@ -44,6 +38,7 @@ _POLL_S: Final = 0.1
 _PIECE_BYTES: Final = 8 * 1024 * 1024  # this much is stored without waiting for the interval
 _MIN_PIECE_ENTRIES: Final = 100
 _MAX_PENDING_BYTES: Final = 32 * 1024 * 1024
+_ENTRY_OVERHEAD_BYTES: Final = 16  # so that small entries count too
 _MAX_RETRY_S: Final = 10.0
 _SLOW_S: Final = 20.0
 _LAST_PIECE_S: Final = 2.0  # by which a slow destination can delay a shutdown
@@ -61,14 +56,16 @@ class _Chain:
     end: Piece
     key: BackupKey | None
     oldest_backup: str = ""
-    pending: list[Entry] = field(default_factory=list)
+    pending: list[AppliedEntry] = field(default_factory=list)
     pending_bytes: int = 0
     is_cut_off: bool = False  # the log lacks what follows `pending`
 
     @property
     def position(self) -> tuple[int, int]:
         """The index and term of the last entry that is stored or pending."""
-        return self.pending[-1][1:] if self.pending else (self.end.last, self.end.term)
+        if not self.pending:
+            return self.end.last, self.end.term
+        return self.pending[-1].at, self.pending[-1].term
 
 
 class LogBackup:
@@ -76,15 +73,15 @@ class LogBackup:
     set, and reports each one with `backup_began` and `backup_stored`."""
 
     def __init__(
-        self, config: ServerConfig, backend: Backend, replicator: PySyncObjReplicator
+        self, config: ServerConfig, backend: Backend, raft_log: KeepsLog, store: BackupStore
     ) -> None:
         self.needs_backup = False
         self._config = config
         self._backend = backend
-        self._replicator = replicator
+        self._raft_log = raft_log
+        self._backup_store = store
         self._activity = backend.backups
         self._activity.log_interval_ms = config.backup_log_interval_ms
-        self._destination: Destination | None = None
         self._chain: _Chain | None = None
         self._due = 0.0
         self._has_failed = False
@@ -121,8 +118,6 @@ class LogBackup:
                     await leadership.wait_for_change(_MAX_RETRY_S)
         finally:
             await self._finish()
-            if self._destination is not None:
-                self._destination.close()
 
     async def _lead(self) -> None:
         backend, leadership = self._backend, self._backend.leadership
@@ -172,8 +167,7 @@ class LogBackup:
 
     async def _extend(self) -> None:
         """Store a piece, and check that it can be restored."""
-        key_file = self._config.backup_key_file
-        key = None if key_file is None else await self._in_thread(lambda _: read_key(key_file))
+        key = await self._watched(self._backup_store.key())
         if self._chain is None and not self.needs_backup:
             await self._find_chain(key)
         if (chain := self._chain) is None:
@@ -223,7 +217,7 @@ class LogBackup:
     def _collect(self, chain: _Chain | None) -> None:
         """Add newly applied entries to the pending ones, as far as they fit."""
         while chain is not None and (space := _MAX_PENDING_BYTES - chain.pending_bytes) > 0:
-            entries = self._replicator.applied_after(*chain.position, space)
+            entries = self._raft_log.applied_after(*chain.position, space)
             chain.is_cut_off = entries is None
             if not entries:
                 return
@@ -234,7 +228,7 @@ class LogBackup:
         """Return a time at which nothing was acknowledged that this node has not applied, or 0."""
         now_ms = self._backend.clock.wall_ms()
         try:
-            await self._replicator.read_barrier()
+            await self._backend.replicator.read_barrier()
         except ReplicationError:
             return 0
         return now_ms
@@ -242,7 +236,8 @@ class LogBackup:
     async def _store(self, chain: _Chain, confirmed_ms: int) -> None:
         self._collect(chain)
         taken, (index, term) = list(chain.pending), chain.position
-        status = self._replicator.status()  # a replica that failed within an entry does not lead
+        # A replica that failed within an entry does not lead.
+        status = self._backend.replicator.status()
         is_current = (
             status.role is Role.LEADER and index == status.applied_index and not chain.is_cut_off
         )
@@ -251,7 +246,7 @@ class LogBackup:
         if not taken and not until_ms:
             return
         piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms or chain.end.until_ms)
-        entries = ((at, command[1:]) for command, at, _ in taken if command.startswith(REGULAR))
+        entries = [(one.at, one.data) for one in taken if one.data is not None]
         await self._in_thread(lambda place: write_piece(place, piece, manifest, entries, chain.key))
         chain.end = piece
         del chain.pending[: len(taken)]
@@ -274,23 +269,14 @@ class LogBackup:
         )
 
     async def _in_thread(self, job: Callable[[Destination], T]) -> T:
-        """Run a job in a daemon thread, so that a hung mount cannot keep the node from exiting."""
-        outcome: Future[T] = Future()
-        outcome.set_running_or_notify_cancel()
+        return await self._watched(self._backup_store.run(job))
 
-        def work() -> None:
-            try:
-                if self._destination is None:
-                    self._destination = open_destination(self._config.backup_destination)
-                outcome.set_result(job(self._destination))
-            except Exception as error:
-                outcome.set_exception(error)
-
-        Thread(target=work, name="coord-backup-log", daemon=True).start()
+    async def _watched(self, call: Awaitable[T]) -> T:
+        """Await a call to the store, and report it if it takes too long."""
         slow = f"the destination has not responded for {_SLOW_S:g} s"
         alarm = asyncio.get_running_loop().call_later(_SLOW_S, self._report, slow)
         try:
-            return await asyncio.wrap_future(outcome)
+            return await call
         finally:
             alarm.cancel()
 
@@ -310,13 +296,13 @@ def _logged_periods(place: Destination, series: str) -> list[Period]:
     return [one for one in periods if one.pieces]
 
 
-def _size(entries: list[Entry]) -> int:
-    return sum([entry_size(command) for command, _, _ in entries])
+def _size(entries: list[AppliedEntry]) -> int:
+    return sum([len(one.data or b"") + _ENTRY_OVERHEAD_BYTES for one in entries])
 
 
-def _last_time(entries: list[Entry]) -> int:
+def _last_time(entries: list[AppliedEntry]) -> int:
     """Return the Unix time of the last entry that has one, or 0."""
-    for command, _, _ in reversed(entries):
-        if command.startswith(REGULAR):
-            return decode_envelope(command[1:]).wall_ms
+    for one in reversed(entries):
+        if one.data is not None:
+            return decode_envelope(one.data).wall_ms
     return 0

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing, closing, suppress
+from contextlib import aclosing, suppress
 from typing import Final
 
 import structlog
@@ -22,6 +22,7 @@ from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
 from coord.node.backup_log import LogBackup
+from coord.node.backup_settings import store_of
 from coord.node.codec.backups import BackupKind
 from coord.node.codec.commands import decode
 from coord.node.config import ServerConfig
@@ -31,11 +32,11 @@ from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
 from coord.replication.port import NotLeaderError, ReplicationError
 from coord.storage.backup.destination import Destination
-from coord.storage.backup.encryption import BackupKey, read_key
+from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, BackupExistsError
-from coord.storage.backup.locations import open_destination
 from coord.storage.backup.saving import save
 from coord.storage.backup.series import Series
+from coord.storage.backup.store import BackupStore
 
 _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000
@@ -45,25 +46,19 @@ _LEVEL_TOO_LOW: Final = (
     "the cluster's upgrade is not complete; run 'coord cluster level raise', and until then use "
     "'coord backup create'"
 )
+_NOT_PRUNED: Final = (
+    "the backup was stored, but some old files remain: {}. If a retention lock protects them, "
+    "raise backup_keep until it covers the lock's period"
+)
 
 
 class _HistoryError(Exception):
     """A backup failed after the state, while it read the run history."""
 
 
-def check_backup_settings(config: ServerConfig) -> None:
-    """Raise BackupError if the destination or the key file can never work."""
-    if config.backup_destination:
-        _key(config)
-        open_destination(config.backup_destination).close()
-
-
-def _key(config: ServerConfig) -> BackupKey | None:
-    return None if config.backup_key_file is None else read_key(config.backup_key_file)
-
-
 class BackupSchedule:
-    """The schedule of one node. `wall_ms` returns Unix time."""
+    """The schedule of one node. `wall_ms` returns Unix time. `store` defaults to a client of the
+    configured destination."""
 
     def __init__(
         self,
@@ -71,7 +66,9 @@ class BackupSchedule:
         backend: Backend,
         wall_ms: Callable[[], int],
         continuous: LogBackup | None = None,
+        store: BackupStore | None = None,
     ) -> None:
+        self._backup_store = store or store_of(config)
         self._continuous = continuous
         self._extra_pause_ms = 0  # the least time between the last backup and an extra one
         self._config = config
@@ -126,47 +123,46 @@ class BackupSchedule:
 
     async def _attempt(self) -> str:
         """Take the backup that is due. Return what it lacks and why, or ""."""
-        backend, config = self._backend, self._config
+        backend = self._backend
         await backend.replicator.read_barrier()  # a new leader may not have applied the last slot
         slot = self._due_slot()
         if slot is None or backend.state.ctx.on_hold:
             return ""
         if not backups_of(backend.state).series:
             await self._advance(secrets.token_hex(8), 0)
+        key = await self._backup_store.key()
+        return await self._backup_store.use(lambda place: self._take(place, slot, key))
+
+    async def _take(self, place: Destination, slot: int, key: BackupKey | None) -> str:
+        backend, config, in_thread = self._backend, self._config, self._backup_store.in_thread
         series_id = backups_of(backend.state).series
-        key = await asyncio.to_thread(_key, config)
-        with closing(await asyncio.to_thread(open_destination, config.backup_destination)) as place:
-            series = Series(place, backend.cluster_id, series_id)
-            name = series.name_of(slot)
-            # Until an upgrade is complete, the previous release must be able to restore the file.
-            history, problem = (
-                config.backup_history and backend.state.level >= HISTORY_COPY_LEVEL,
-                "",
+        series = Series(place, backend.cluster_id, series_id)
+        name, problem = series.name_of(slot), ""
+        # Until an upgrade is complete, the previous release must be able to restore the file.
+        history = config.backup_history and backend.state.level >= HISTORY_COPY_LEVEL
+        try:
+            await self._store(place, series, name, key, history=history)
+        except _HistoryError as error:
+            await self._store(place, series, name, key, history=False)
+            problem = (
+                f"the state was saved, but not the run history ({error}); check the disk of "
+                f"node {backend.node_id}, or set backup_history = false"
             )
-            try:
-                await self._store(place, series, name, key, history=history)
-            except _HistoryError as error:
-                await self._store(place, series, name, key, history=False)
-                problem = (
-                    f"the state was saved, but not the run history ({error}); check the disk of "
-                    f"node {backend.node_id}, or set backup_history = false"
-                )
-            manifest = await asyncio.to_thread(series.read_back, name, key)
-            record = pb.RecordBackupRequest(
-                revision=manifest.revision,
-                created_unix_ms=manifest.created_unix_ms,
-                node_id=manifest.node_id,
-            )
-            await self._submit(BackupKind.RECORD_BACKUP, record)
-            await self._advance(series_id, slot)
-            self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
-            self._stored(slot)
-            for pruned in await asyncio.to_thread(
-                series.prune, name, config.backup_keep, key, history=history
-            ):
-                self._log.info("backup.pruned", path=place.path(pruned))
-            await asyncio.to_thread(series.prune_log, name, config.backup_keep)
-        return problem
+        manifest = await in_thread(lambda: series.read_back(name, key))
+        record = pb.RecordBackupRequest(
+            revision=manifest.revision,
+            created_unix_ms=manifest.created_unix_ms,
+            node_id=manifest.node_id,
+        )
+        await self._submit(BackupKind.RECORD_BACKUP, record)
+        await self._advance(series_id, slot)
+        self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
+        self._stored(slot)
+        keep = config.backup_keep
+        for pruned in await in_thread(lambda: series.prune(name, keep, key, history=history)):
+            self._log.info("backup.pruned", path=place.path(pruned))
+        await in_thread(lambda: series.prune_log(name, keep))
+        return problem or (series.prune_error and _NOT_PRUNED.format(series.prune_error))
 
     def _stored(self, slot: int) -> None:
         """Extra backups become rarer, or a lasting fault would soon replace all the older ones."""
@@ -179,16 +175,19 @@ class BackupSchedule:
         self, place: Destination, series: Series, name: str, key: BackupKey | None, *, history: bool
     ) -> None:
         """Write the slot's file, unless an earlier attempt has done so."""
-        if await asyncio.to_thread(place.exists, name):
+        store = self._backup_store
+        if await store.in_thread(lambda: place.exists(name)):
             return
         try:
-            await asyncio.to_thread(series.discard_unfinished, name)
+            await store.in_thread(lambda: series.discard_unfinished(name))
         except BackupError as error:  # a new directory, or credentials without this permission
             self._log.debug("backup.cleanup_failed", why=str(error))
         barrier = self._backend.replicator.read_barrier
         with suppress(BackupExistsError):
             async with aclosing(self._parts_while_leading(name, key, history)) as parts:
-                await save(parts, place, key, name=name, before_commit=barrier)
+                await save(
+                    parts, place, key, name=name, before_commit=barrier, thread=store.new_thread()
+                )
 
     async def _parts_while_leading(
         self, name: str, key: BackupKey | None, history: bool

@@ -15,7 +15,8 @@ from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL, STANDARD_CERTIFICATES_LEVEL
 from coord.node.backup_log import LogBackup
-from coord.node.backup_schedule import BackupSchedule, check_backup_settings
+from coord.node.backup_schedule import BackupSchedule
+from coord.node.backup_settings import check_backup_settings, store_of
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
@@ -39,10 +40,18 @@ from coord.replication.errors import EngineVersionError, FatalReplicaError, Remo
 from coord.replication.host.local import LocalReplicator
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.host.responsive_clock import seconds_passed
-from coord.replication.port import ReplicaStatus, ReplicationError, Replicator, Role, StateMachine
+from coord.replication.port import (
+    KeepsLog,
+    ReplicaStatus,
+    ReplicationError,
+    Replicator,
+    Role,
+    StateMachine,
+)
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.security.node_files import CertificateError
 from coord.storage.backup.errors import BackupError
+from coord.storage.backup.store import BackupStore
 from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.wal.errors import StorageError
 from coord.storage.wal.filesystem import FileSystem, OsFileSystem
@@ -67,13 +76,14 @@ class CannotStartError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Hardware:
-    """The disk and the clocks of a node."""
+    """The disk, the clocks and the backup destination of a node."""
 
     fs: FileSystem = field(default_factory=OsFileSystem)
     monotonic_ns: Callable[[], int] = time.monotonic_ns
     wall_ns: Callable[[], int] = time.time_ns
     lease_clock: Callable[[], float] = seconds_passed  # for the leader lease and stale reads
     open_values: OpenValues = NodeStore
+    backup_store: Callable[[ServerConfig], BackupStore] = store_of
 
 
 class Node:
@@ -88,6 +98,7 @@ class Node:
         self.security: NodeSecurity | None = None
         self._watching: list[asyncio.Task[None]] = []
         self._log_backup: asyncio.Task[None] | None = None
+        self._backup_store = self._machine.backup_store(config)
         self._gc = ScheduledGc()
         self._disposal = Disposal()
         self._stopping = asyncio.Event()
@@ -189,10 +200,11 @@ class Node:
 
     def _start_backups(self) -> None:
         server, config, continuous = self.server, self.config, None
-        if config.backup_log_interval_ms and isinstance(server.replicator, PySyncObjReplicator):
-            continuous = LogBackup(config, server.backend, server.replicator)
+        store = self._backup_store
+        if config.backup_log_interval_ms and isinstance(server.replicator, KeepsLog):
+            continuous = LogBackup(config, server.backend, server.replicator, store)
             self._log_backup = asyncio.create_task(continuous.run(), name="backup-log")
-        schedule = BackupSchedule(config, server.backend, server.clock.wall_ms, continuous)
+        schedule = BackupSchedule(config, server.backend, server.clock.wall_ms, continuous, store)
         self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
 
     def _start_wiper(self) -> None:
@@ -377,6 +389,7 @@ class Node:
             if self._log_backup is not None:  # its last piece must follow the last write
                 self._log_backup.cancel()
                 await asyncio.wait([self._log_backup])
+            self._backup_store.close()
             await server.replicator.stop()
         await self._probes.stop()
 

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from enum import StrEnum
-from typing import Final, Protocol, runtime_checkable
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 from coord.common.records import dataclass
 from coord.storage.values.front import Values
@@ -287,6 +287,26 @@ class ReplicaStatus:
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
     blocked: tuple[str, ...] = ()  # connected peers whose client port this node cannot reach
     epoch: str = ""  # see `coord.replication.epoch`
+
+
+class AppliedEntry(NamedTuple):
+    """The entry at the index `at`. `data` is what the state machine got, or None for one of
+    Raft's own entries."""
+
+    at: int
+    term: int
+    data: bytes | None
+
+
+@runtime_checkable
+class KeepsLog(Protocol):
+    """A `Replicator` whose applied entries can be read again, until it compacts its log."""
+
+    def applied_after(self, index: int, term: int, max_bytes: int) -> list[AppliedEntry] | None:
+        """Return the next applied entries after the one with this index and term: one, and as many
+        more as fit in `max_bytes`. Return None if the log lacks that entry. Entries that are only
+        on disk are loaded for a later call, unless the replica has failed."""
+        ...
 
 
 class Replicator(Protocol):

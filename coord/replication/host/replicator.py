@@ -18,6 +18,7 @@ import structlog
 
 from coord.common.histogram import Histogram
 from coord.common.ratelimit import LogLimiter
+from coord.replication.entry_kinds import REGULAR
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.host.callers import Callers
 from coord.replication.host.directory_watch import watch_directory
@@ -29,7 +30,7 @@ from coord.replication.host.requests import Requests
 from coord.replication.host.responsive_clock import ResponsiveClock, seconds_passed
 from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
-from coord.replication.port import KeepsValues, ReplicaStatus, StateMachine
+from coord.replication.port import AppliedEntry, KeepsValues, ReplicaStatus, StateMachine
 from coord.replication.raft.health import StoreState
 from coord.replication.raft.history import HistoryLink
 from coord.replication.raft.levels import Levels
@@ -41,7 +42,7 @@ from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
 from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.values.port import ValueStore
-from coord.storage.wal import Entry, FileSystem, OsFileSystem, SnapshotStore
+from coord.storage.wal import FileSystem, OsFileSystem, SnapshotStore
 
 log = structlog.get_logger(__name__)
 
@@ -343,17 +344,18 @@ class PySyncObjReplicator:
         wipe = replica.snapshots.wipe = Wipe(replica.context, with_log=with_log)
         return lambda: wipe.is_done
 
-    def applied_after(self, index: int, term: int, max_bytes: int) -> list[Entry] | None:
-        """Return the next applied entries after the one with this index and term, or None if the
-        log lacks that entry. Entries that are only on disk are loaded for a later call, unless the
-        replica has failed."""
+    def applied_after(self, index: int, term: int, max_bytes: int) -> list[AppliedEntry] | None:
+        """See `KeepsLog.applied_after`."""
         replica = self._driver.replica
         if replica is None or replica.log.term_at(index) != term:
             return None
         count = replica.engine.applied_index - index
         if count <= 0 or (self._driver.active and not replica.account.is_in_memory(index + 1)):
             return []
-        return replica.log.batch_from(index + 1, max_bytes)[:count]
+        return [
+            AppliedEntry(at, of_term, command[1:] if command.startswith(REGULAR) else None)
+            for command, at, of_term in replica.log.batch_from(index + 1, max_bytes)[:count]
+        ]
 
     def status(self) -> ReplicaStatus:
         """See `Replicator.status`."""

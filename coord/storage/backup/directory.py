@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from coord.security.private_files import PRIVATE
+from coord.storage.backup.deleting import delete_each
 from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, StoredFile
 from coord.storage.backup.errors import BackupError, BackupExistsError
 from coord.storage.backup.format import Read
@@ -80,9 +81,11 @@ class Directory:
     def discard_unfinished(self, is_ours: Callable[[str], bool]) -> None:
         with _reporting("list", self._path):
             names = os.listdir(self._path)
-        for name in names:
-            if (partial := _PARTIAL.fullmatch(name)) and is_ours(partial[1]):
-                self.delete(name)
+        ours = [
+            one for one in names if (partial := _PARTIAL.fullmatch(one)) and is_ours(partial[1])
+        ]
+        if error := delete_each(self.delete, sorted(ours))[1]:
+            raise BackupError(str(error))
 
     def close(self) -> None:
         pass

@@ -7,6 +7,14 @@ class BackupError(Exception):
     """A backup could not be written or read. The message gives the cause and the remedy."""
 
 
+class AccessRefusedError(BackupError):
+    """The store refused the credentials, or does not allow them this operation."""
+
+
+class UnreachableError(BackupError):
+    """The store did not answer, so the failure is not specific to a file."""
+
+
 class DamagedBackupError(BackupError):
     """A backup is truncated or altered."""
 

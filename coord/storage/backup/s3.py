@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Any, Final
@@ -15,14 +16,27 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
+from coord.storage.backup.deleting import delete_each
 from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, StoredFile
-from coord.storage.backup.errors import BackupError, BackupExistsError
+from coord.storage.backup.errors import (
+    AccessRefusedError,
+    BackupError,
+    BackupExistsError,
+    UnreachableError,
+)
 from coord.storage.backup.format import Read
 
 # R2 requires parts of equal size, and S3 allows 10,000. This size is enough for 460 GB.
 PART_BYTES = 44 * 1024 * 1024
 _NOT_IMPLEMENTED: Final = 501
 _CREDENTIALS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+# The files that can hold static credentials: the variable that names each, and its default.
+_CREDENTIAL_FILES: Final = {
+    "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials",
+    "AWS_CONFIG_FILE": "~/.aws/config",
+}
+_REFUSED_STATUSES: Final = (401, 403)
+_REFUSED_TOKENS: Final = ("ExpiredToken", "InvalidToken", "TokenRefreshRequired")  # status 400
 _REMEDIES: Final = {
     "NoSuchBucket": "create the bucket first",
     "NoSuchKey": "'coord backup list' shows the backups in a destination",
@@ -33,20 +47,23 @@ _REMEDIES: Final = {
 
 
 class Bucket:
-    """See `Destination`. `prefix` is empty or ends with a slash."""
+    """See `Destination`. `prefix` is empty or ends with a slash. Credentials are read at the first
+    request, and again when a file that can hold them has changed."""
 
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket = bucket
         self._prefix = prefix
-        # Many S3-compatible stores reject the checksum trailers that boto3 sends by default.
-        config = Config(
-            connect_timeout=10,
-            retries={"mode": "standard"},
-            request_checksum_calculation="when_required",
-            response_checksum_validation="when_required",
-        )
-        with _reporting("open", self.path("")):
-            self._client = boto3.session.Session().client("s3", config=config)
+        self._opened: Any = None
+        self._file_versions: list[object] = []
+
+    @property
+    def _client(self) -> Any:
+        versions = [_version(os.environ.get(*one)) for one in _CREDENTIAL_FILES.items()]
+        if self._opened is None or versions != self._file_versions:
+            self.close()
+            with _reporting("open", self.path("")):
+                self._opened, self._file_versions = _new_client(), versions
+        return self._opened
 
     def path(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
@@ -83,16 +100,22 @@ class Bucket:
             self._client.delete_object(**self._object(name))
 
     def discard_unfinished(self, is_ours: Callable[[str], bool]) -> None:
-        with _reporting("discard unfinished uploads in", self.path("")):
-            for one in list(self._listed("list_multipart_uploads", "Uploads")):
-                name = one["Key"].removeprefix(self._prefix)
-                if is_ours(name):
-                    self._client.abort_multipart_upload(
-                        **self._object(name), UploadId=one["UploadId"]
-                    )
+        def abort(upload: dict[str, str]) -> None:
+            with _reporting("discard unfinished uploads in", self.path("")):
+                self._client.abort_multipart_upload(
+                    Bucket=self._bucket, Key=upload["Key"], UploadId=upload["UploadId"]
+                )
+
+        with _reporting("list unfinished uploads in", self.path("")):
+            uploads = list(self._listed("list_multipart_uploads", "Uploads"))
+        ours = [one for one in uploads if is_ours(one["Key"].removeprefix(self._prefix))]
+        if error := delete_each(abort, ours)[1]:
+            raise BackupError(str(error))
 
     def close(self) -> None:
-        self._client.close()
+        client, self._opened = self._opened, None
+        if client is not None:
+            client.close()
 
     def _listed(self, operation: str, field: str) -> Iterator[Any]:
         paginator = self._client.get_paginator(operation)
@@ -154,6 +177,26 @@ class _ObjectUpload:
         self._parts.append({"PartNumber": number, "ETag": part["ETag"]})
 
 
+def _new_client() -> Any:
+    # Many S3-compatible stores reject the checksum trailers that boto3 sends by default.
+    config = Config(
+        connect_timeout=10,
+        retries={"mode": "standard"},
+        request_checksum_calculation="when_required",
+        response_checksum_validation="when_required",
+    )
+    return boto3.session.Session().client("s3", config=config)
+
+
+def _version(path: str) -> object:
+    """Return a value that changes when a file is written or replaced."""
+    try:
+        stat = os.stat(os.path.expanduser(os.path.expandvars(path)))
+    except OSError:
+        return None
+    return stat.st_ino, stat.st_mtime_ns, stat.st_size
+
+
 def _exists(client: Any, target: dict[str, str], url: str) -> bool:
     with _reporting("look up", url):
         try:
@@ -177,13 +220,15 @@ def _reporting(action: str, url: str) -> Iterator[None]:
             raise BackupExistsError(url) from error
         remedy = _REMEDIES.get(code, "check the store and try again")
         message = str(details.get("Message") or "no message").rstrip(".")
-        raise BackupError(
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+        is_refused = status in _REFUSED_STATUSES or code in _REFUSED_TOKENS
+        raise (AccessRefusedError if is_refused else BackupError)(
             f"cannot {action} {url}: S3 reported {code} ({message}); {remedy}"
         ) from error
     except NoCredentialsError as error:
         raise BackupError(f"cannot {action} {url}: no credentials; {_CREDENTIALS}") from error
     except (BotoCoreError, OSError, ValueError) as error:
         cause = " ".join(str(error).split())
-        raise BackupError(
+        raise UnreachableError(
             f"cannot {action} {url}: {cause}; check the URL, AWS_ENDPOINT_URL and the network"
         ) from error

@@ -7,7 +7,7 @@ import re
 import secrets
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import fields
 from typing import Final
 
@@ -34,13 +34,15 @@ async def save(
     *,
     name: str = "",
     before_commit: Callable[[], Awaitable[object]] | None = None,
+    thread: Executor | None = None,
 ) -> BackupInfo:
     """Write a backup, by default under a unique name. Raises BackupError, or whatever `parts` and
-    `before_commit` raise; the destination then has no new file."""
+    `before_commit` raise; the destination then has no new file. A given `thread` does the writing,
+    and is then shut down."""
     file = _File(destination, key, name)
     loop = asyncio.get_running_loop()
     # One thread, so that the cleanup follows any write that a cancellation left running.
-    thread = ThreadPoolExecutor(1, "coord-backup")
+    thread = thread or ThreadPoolExecutor(1, "coord-backup")
     writing = loop.run_in_executor(thread, lambda: None)
     try:
         async for part in parts:  # each is produced while the previous one is compressed

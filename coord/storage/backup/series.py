@@ -9,6 +9,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
+from coord.storage.backup.deleting import delete_each
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, DamagedBackupError
@@ -27,9 +28,11 @@ def series_of(name: str) -> str:
 
 
 class Series:
-    """The files of a series. Methods raise BackupError."""
+    """The files of a series. Methods raise BackupError, except for a file that cannot be
+    deleted: pruning continues, and `prune_error` says why the first one remains."""
 
     def __init__(self, destination: Destination, cluster_id: str, series_id: str) -> None:
+        self.prune_error = ""
         self._destination = destination
         self._cluster_id = cluster_id
         self._tag = f"scheduled-{series_id}"
@@ -55,7 +58,7 @@ class Series:
                 has_history = sum(1 for _ in reader.history()) > 0
                 reader.finish()
         except DamagedBackupError:
-            self._destination.delete(name)
+            self._delete([name])
             raise
         if has_history:
             self._with_history.add(name)
@@ -77,9 +80,7 @@ class Series:
         pruned = older[: max(0, len(older) - (keep - 1))]
         if history and good not in self._with_history:
             pruned = self._except_last_history(pruned, key)
-        for name in pruned:
-            self._destination.delete(name)
-        return pruned
+        return self._delete(pruned)
 
     def prune_log(self, good: str, keep: int) -> None:
         """Delete the pieces that precede the backups which `prune` has kept."""
@@ -98,10 +99,14 @@ class Series:
                 for one in pieces_among([name])
             )
 
-        for name in filter(is_obsolete, names):
-            self._destination.delete(name)
+        self._delete([name for name in names if is_obsolete(name)])
         with suppress(BackupError):  # the credentials may lack this permission
             self._destination.discard_unfinished(is_obsolete)
+
+    def _delete(self, names: list[str]) -> list[str]:
+        deleted, error = delete_each(self._destination.delete, names)
+        self.prune_error = self.prune_error or str(error or "")
+        return deleted
 
     def _except_last_history(self, names: list[str], key: BackupKey | None) -> list[str]:
         rest = list(names)
