@@ -18,7 +18,7 @@ def check_backup_settings(config: ServerConfig) -> None:
 
 def store_of(config: ServerConfig) -> BackupStore:
     """Return a client of the configured destination. The caller must close it."""
-    return BackupStore(lambda: open_destination(config.backup_destination), lambda: _key(config))
+    return BackupStore(open_destination(config.backup_destination), lambda: _key(config))
 
 
 def _key(config: ServerConfig) -> BackupKey | None:

@@ -98,7 +98,7 @@ class Node:
         self.security: NodeSecurity | None = None
         self._watching: list[asyncio.Task[None]] = []
         self._log_backup: asyncio.Task[None] | None = None
-        self._backup_store = self._machine.backup_store(config)
+        self._backup_store: BackupStore | None = None
         self._gc = ScheduledGc()
         self._disposal = Disposal()
         self._stopping = asyncio.Event()
@@ -200,7 +200,7 @@ class Node:
 
     def _start_backups(self) -> None:
         server, config, continuous = self.server, self.config, None
-        store = self._backup_store
+        store = self._backup_store = self._machine.backup_store(config)
         if config.backup_log_interval_ms and isinstance(server.replicator, KeepsLog):
             continuous = LogBackup(config, server.backend, server.replicator, store)
             self._log_backup = asyncio.create_task(continuous.run(), name="backup-log")
@@ -389,7 +389,8 @@ class Node:
             if self._log_backup is not None:  # its last piece must follow the last write
                 self._log_backup.cancel()
                 await asyncio.wait([self._log_backup])
-            self._backup_store.close()
+            if self._backup_store is not None:
+                self._backup_store.close()
             await server.replicator.stop()
         await self._probes.stop()
 

@@ -37,7 +37,7 @@ OPTIONAL = {
     "anyio": {"coord.integrations.pydantic_ai.threads", "coord.testing.virtual_time"},
     "authlib": {"coord.web.oidc"},
     "boto3": {"coord.storage.backup.s3"},
-    "botocore": {"coord.storage.backup.s3"},
+    "botocore": {"coord.storage.backup.s3", "coord.storage.backup.s3_credentials"},
     "distributed": {"coord.integrations.dask"},
     "httpx2": {"coord.web.oidc"},
     "joserfc": {"coord.web.oidc"},

@@ -16,6 +16,8 @@ from coord.node.config import ConfigError, load_config
 from coord.node.recovery.backups import restore_file
 from coord.node.recovery.moments import iso_time
 from coord.node.recovery.stopped import open_stopped
+from coord.storage.backup import saving
+from coord.storage.backup.directory import Directory
 from coord.storage.backup.encryption import create_key
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.locations import open_backup
@@ -135,6 +137,47 @@ async def test_pieces_are_pruned_with_their_backup(tmp_path, keep):
         await eventually(lambda: nodes.activity.restorable_from_ms > from_ms)
         foreign.unlink()
         await assert_nothing_is_lost(nodes)
+
+
+async def test_a_locked_backup_is_reported_and_keeps_no_other_file(tmp_path, monkeypatch):
+    async with BackedUpNodes(tmp_path, backup_keep=1) as nodes:
+        await nodes.serving()
+        await nodes.stored()
+        (locked,), piece = nodes.place.glob("*.backup"), min(nodes.place.glob("*.backuplog"))
+        delete = Directory.delete
+
+        def refusing(place, name):
+            if name == locked.name:
+                raise BackupError(f"{name} is locked")
+            delete(place, name)
+
+        monkeypatch.setattr(Directory, "delete", refusing)
+        nodes.nodes["n1"].config.backup_interval_ms = 1_000
+        await eventually(lambda: not piece.exists())
+        await eventually(lambda: f"remain: {locked.name} is locked" in nodes.activity.failure.error)
+        monkeypatch.setattr(Directory, "delete", delete)
+        await eventually(lambda: not locked.exists() and not nodes.activity.alarms)
+
+
+@pytest.mark.parametrize("call", ["exists", "upload", "reading", "files"])
+async def test_a_hung_destination_cannot_keep_the_process_alive(tmp_path, monkeypatch, call):
+    hung, released = [], threading.Event()
+
+    def hang(*_):
+        hung.append(threading.current_thread())
+        released.wait()
+        raise BackupError("timed out")
+
+    monkeypatch.setattr(Directory, call, hang)
+    monkeypatch.setattr(saving, "_CLEANUP_S", 0)
+    try:
+        async with BackedUpNodes(tmp_path, backup_log_interval_ms=0) as nodes:
+            await nodes.serving()
+            await eventually(lambda: hung)
+        assert all(thread.is_alive() and thread.daemon for thread in hung)
+    finally:
+        released.set()
+    await eventually(lambda: not any(thread.is_alive() for thread in hung))
 
 
 async def test_deleted_files_and_a_new_key_begin_a_new_chain(tmp_path, monkeypatch):

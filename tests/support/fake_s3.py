@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import re
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -25,6 +27,7 @@ def use_s3_at(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
         "AWS_EC2_METADATA_DISABLED": "true",
         "AWS_CONFIG_FILE": os.devnull,
         "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+        "BOTO_CONFIG": os.devnull,
         "AWS_MAX_ATTEMPTS": "1",
         "no_proxy": "127.0.0.1",
     }.items():
@@ -35,7 +38,8 @@ class FakeS3(ThreadingHTTPServer):
     """`failing_part` gets an error. With `cuts_reads`, a download ends halfway. With
     `hides_objects`, HEAD is denied, as for credentials that may only write. Without
     `has_conditions`, If-None-Match is rejected with `unsupported_status`. Like R2, it requires
-    parts of equal size."""
+    parts of equal size. It accepts the access keys in `keys`, and refuses to delete the objects in
+    `locked`. `signers` has the key of each request."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -47,6 +51,10 @@ class FakeS3(ThreadingHTTPServer):
         self.hides_objects = False
         self.has_conditions = True
         self.unsupported_status = 501
+        self.keys = {"test"}
+        self.refusal = (403, "InvalidAccessKeyId")
+        self.signers: list[str] = []
+        self.locked: set[str] = set()
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -59,7 +67,13 @@ class _Handler(BaseHTTPRequestHandler):
         bucket, _, key = unquote(url.path)[1:].partition("/")
         query = {name: one[0] for name, one in parse_qs(url.query, keep_blank_values=True).items()}
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if bucket != self.server.bucket:
+        signer = re.findall(r"Credential=(\w+)", self.headers["Authorization"])[0]
+        self.server.signers.append(signer)
+        if signer not in self.server.keys:
+            self._error(*self.server.refusal)
+        elif self.command == "DELETE" and key in self.server.locked:
+            self._error(403, "AccessDenied")
+        elif bucket != self.server.bucket:
             self._error(404, "NoSuchBucket")
         elif not key:
             self._list(query)
@@ -76,7 +90,7 @@ class _Handler(BaseHTTPRequestHandler):
             f"<Upload><Key>{key}</Key><UploadId>1</UploadId></Upload>"
             if "uploads" in query
             else f"<Contents><Key>{key}</Key><Size>{len(s3.objects[key])}</Size></Contents>"
-            for key in (s3.uploads if "uploads" in query else s3.objects)
+            for key in list(s3.uploads if "uploads" in query else s3.objects)
             if key.startswith(prefix) and "/" not in key.removeprefix(prefix)
         ]
         self._send(200, f"<Result>{''.join(items)}</Result>".encode())
@@ -132,8 +146,17 @@ class _Handler(BaseHTTPRequestHandler):
         pass
 
 
+@cache
+def _loader(path: str | None) -> Any:
+    from botocore.loaders import create_loader
+
+    return create_loader(path)
+
+
 @contextmanager
 def fake_s3(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeS3]:
+    # A new loader parses the description of S3 again, which takes longer than most tests.
+    monkeypatch.setattr("botocore.session.create_loader", _loader)
     with FakeS3() as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()

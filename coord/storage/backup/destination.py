@@ -53,4 +53,5 @@ class Destination(Protocol):
         """Remove what crashed uploads left behind, for the file names that `is_ours` accepts."""
 
     def close(self) -> None:
-        """Release any connections."""
+        """Release idle connections and cached credentials, without blocking. A later call obtains
+        new ones, and a call that is running in another thread continues."""

@@ -12,7 +12,7 @@ class AccessRefusedError(BackupError):
 
 
 class UnreachableError(BackupError):
-    """The store did not answer, so the failure is not specific to a file."""
+    """The store or the source of its credentials did not answer, whichever file was concerned."""
 
 
 class DamagedBackupError(BackupError):

@@ -7,14 +7,20 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import os
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Any, Final
 
 import boto3
+import botocore.session
 from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
+from botocore.exceptions import (
+    BotoCoreError,
+    ClientError,
+    CredentialRetrievalError,
+    NoCredentialsError,
+)
 
 from coord.storage.backup.deleting import delete_each
 from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, StoredFile
@@ -25,16 +31,12 @@ from coord.storage.backup.errors import (
     UnreachableError,
 )
 from coord.storage.backup.format import Read
+from coord.storage.backup.s3_credentials import CurrentCredentials
 
 # R2 requires parts of equal size, and S3 allows 10,000. This size is enough for 460 GB.
 PART_BYTES = 44 * 1024 * 1024
 _NOT_IMPLEMENTED: Final = 501
 _CREDENTIALS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-# The files that can hold static credentials: the variable that names each, and its default.
-_CREDENTIAL_FILES: Final = {
-    "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials",
-    "AWS_CONFIG_FILE": "~/.aws/config",
-}
 _REFUSED_STATUSES: Final = (401, 403)
 _REFUSED_TOKENS: Final = ("ExpiredToken", "InvalidToken", "TokenRefreshRequired")  # status 400
 _REMEDIES: Final = {
@@ -47,23 +49,20 @@ _REMEDIES: Final = {
 
 
 class Bucket:
-    """See `Destination`. `prefix` is empty or ends with a slash. Credentials are read at the first
-    request, and again when a file that can hold them has changed."""
+    """See `Destination`. `prefix` is empty or ends with a slash. Nothing is read or contacted
+    before the first request."""
 
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket = bucket
         self._prefix = prefix
-        self._opened: Any = None
-        self._file_versions: list[object] = []
+        self._opening = threading.Lock()
+        self._opened: tuple[Any, CurrentCredentials] | None = None
 
     @property
     def _client(self) -> Any:
-        versions = [_version(os.environ.get(*one)) for one in _CREDENTIAL_FILES.items()]
-        if self._opened is None or versions != self._file_versions:
-            self.close()
-            with _reporting("open", self.path("")):
-                self._opened, self._file_versions = _new_client(), versions
-        return self._opened
+        with self._opening, _reporting("open", self.path("")):
+            self._opened = self._opened or _new_client()
+        return self._opened[0]
 
     def path(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
@@ -113,9 +112,10 @@ class Bucket:
             raise BackupError(str(error))
 
     def close(self) -> None:
-        client, self._opened = self._opened, None
-        if client is not None:
+        if self._opened is not None:
+            client, credentials = self._opened
             client.close()
+            credentials.expire()
 
     def _listed(self, operation: str, field: str) -> Iterator[Any]:
         paginator = self._client.get_paginator(operation)
@@ -177,7 +177,7 @@ class _ObjectUpload:
         self._parts.append({"PartNumber": number, "ETag": part["ETag"]})
 
 
-def _new_client() -> Any:
+def _new_client() -> tuple[Any, CurrentCredentials]:
     # Many S3-compatible stores reject the checksum trailers that boto3 sends by default.
     config = Config(
         connect_timeout=10,
@@ -185,16 +185,9 @@ def _new_client() -> Any:
         request_checksum_calculation="when_required",
         response_checksum_validation="when_required",
     )
-    return boto3.session.Session().client("s3", config=config)
-
-
-def _version(path: str) -> object:
-    """Return a value that changes when a file is written or replaced."""
-    try:
-        stat = os.stat(os.path.expanduser(os.path.expandvars(path)))
-    except OSError:
-        return None
-    return stat.st_ino, stat.st_mtime_ns, stat.st_size
+    session = botocore.session.get_session()
+    credentials = CurrentCredentials(session)
+    return boto3.session.Session(botocore_session=session).client("s3", config=config), credentials
 
 
 def _exists(client: Any, target: dict[str, str], url: str) -> bool:
@@ -226,9 +219,12 @@ def _reporting(action: str, url: str) -> Iterator[None]:
             f"cannot {action} {url}: S3 reported {code} ({message}); {remedy}"
         ) from error
     except NoCredentialsError as error:
-        raise BackupError(f"cannot {action} {url}: no credentials; {_CREDENTIALS}") from error
+        raise UnreachableError(f"cannot {action} {url}: no credentials; {_CREDENTIALS}") from error
     except (BotoCoreError, OSError, ValueError) as error:
         cause = " ".join(str(error).split())
-        raise UnreachableError(
-            f"cannot {action} {url}: {cause}; check the URL, AWS_ENDPOINT_URL and the network"
-        ) from error
+        suspects = (
+            "the service or program that provides the credentials"
+            if isinstance(error, CredentialRetrievalError)
+            else "the URL, AWS_ENDPOINT_URL and the network"
+        )
+        raise UnreachableError(f"cannot {action} {url}: {cause}; check {suspects}") from error

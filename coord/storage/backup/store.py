@@ -1,14 +1,15 @@
 """A node's client of its backup destination, which scheduled and continuous backups share.
 
-It keeps the destination's faults from affecting the node. Nothing is opened before the first use,
-and every blocking call runs in a daemon thread, which cannot keep the process from exiting. A
-destination is opened again after any failure, which also reads its credentials again."""
+It keeps the destination's faults from affecting the node. Every blocking call runs in a daemon
+thread, which cannot keep the process from exiting. After any failure, the destination is closed, so
+that its next call connects and reads the credentials again."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
+from contextlib import suppress
 from typing import TypeVar
 
 from coord.storage.backup.daemon_thread import DaemonThread
@@ -20,33 +21,31 @@ T = TypeVar("T")
 
 
 class BackupStore:
-    """`open_place` and `read_key` may block, and raise BackupError. `new_thread` returns an
-    executor that runs its jobs in order. Call all methods on the event loop."""
+    """`read_key` may block, and raises BackupError. `new_thread` returns an executor that
+    runs its jobs in order. Call all methods on the event loop."""
 
     def __init__(
         self,
-        open_place: Callable[[], Destination],
+        place: Destination,
         read_key: Callable[[], BackupKey | None],
         new_thread: Callable[[], Executor] = DaemonThread,
     ) -> None:
         self.new_thread = new_thread
-        self._open = open_place
+        self._place = place
         self._read_key = read_key
-        self._idle: list[Destination] = []  # at most one for each concurrent user
+        self._is_open = False
 
     async def key(self) -> BackupKey | None:
         """Read the key for new files, which the operator may replace at any time."""
         return await self.in_thread(self._read_key)
 
     async def use(self, work: Callable[[Destination], Awaitable[T]]) -> T:
-        """Lend an open destination to `work`, which must be safe to repeat. If the store refuses
-        credentials that were read earlier, `work` runs once more with the current ones."""
-        if self._idle:
-            try:
-                return await self._lend(self._idle.pop(), work)
-            except AccessRefusedError:
-                self.close()  # the others have the same credentials
-        return await self._lend(await self.in_thread(self._open), work)
+        """Run `work`, which must be safe to repeat. If the store refuses credentials that were read
+        earlier, it runs once more with the current ones."""
+        if self._is_open:
+            with suppress(AccessRefusedError):
+                return await self._attempt(work)
+        return await self._attempt(work)
 
     async def run(self, job: Callable[[Destination], T]) -> T:
         """Like `use`, for a job that blocks."""
@@ -61,15 +60,14 @@ class BackupStore:
             thread.shutdown(wait=False)
 
     def close(self) -> None:
-        """Close the destinations that are not in use."""
-        while self._idle:
-            self._idle.pop().close()
+        """Close the destination until its next use."""
+        self._is_open = False
+        self._place.close()
 
-    async def _lend(self, place: Destination, work: Callable[[Destination], Awaitable[T]]) -> T:
+    async def _attempt(self, work: Callable[[Destination], Awaitable[T]]) -> T:
+        self._is_open = True
         try:
-            result = await work(place)
-        except BaseException:
-            place.close()
+            return await work(self._place)
+        except Exception:
+            self.close()
             raise
-        self._idle.append(place)
-        return result

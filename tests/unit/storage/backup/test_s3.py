@@ -23,14 +23,11 @@ from tests.support.backups import MANIFEST
 from tests.support.fake_s3 import FakeS3, fake_s3
 
 CHUNK = random.Random(0).randbytes(2_500)
-SESSION = s3_module.boto3.session.Session()
 
 
 @pytest.fixture
 def s3(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeS3]:
     monkeypatch.setattr(s3_module, "PART_BYTES", 1_000)
-    # A new session parses the description of S3 again, which takes longer than these tests.
-    monkeypatch.setattr(s3_module.boto3.session, "Session", lambda: SESSION)
     with fake_s3(monkeypatch) as server:
         yield server
 
