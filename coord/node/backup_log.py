@@ -114,7 +114,7 @@ class LogBackup:
         leadership = self._backend.leadership
         try:
             while True:
-                if leadership.is_leader:
+                if leadership.is_ready_leader:
                     await self._lead()
                     await self._finish()
                 else:

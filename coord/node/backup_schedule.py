@@ -94,7 +94,7 @@ class BackupSchedule:
         state, loop = self._backend.state, asyncio.get_running_loop()
         if backups_of(state).slot_unix_ms != self._done_at_failure:
             self._clear()  # some leader has completed a backup since
-        if not self._backend.leadership.is_leader or state.ctx.on_hold:
+        if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
         elif state.level < BACKUPS_LEVEL:
             if state.revision:  # a new cluster raises its level in a moment

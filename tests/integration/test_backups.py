@@ -103,6 +103,7 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
         survivor = await nodes.leader()
         await client.kv.get("k")
         revision = survivor.server.backend.state.revision
+        await eventually(lambda: survivor.server.replicator.age_ms() is not None)
         await nodes.stop(next(node for node in nodes.running if node is not survivor))
         await eventually(lambda: not survivor.server.leadership.is_leader)
         with pytest.raises((NoLeaderError, DeadlineError)):

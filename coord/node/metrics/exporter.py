@@ -93,7 +93,7 @@ class Exporter:
         node = self._node
         self._renderer.begin_scrape()
         node.status = node.backend.replicator.status()
-        is_leader = node.status.role is Role.LEADER
+        is_leader = node.status.role is Role.LEADER and not node.status.catching_up
         if is_leader:
             await node.token_expiry.refresh(lambda: node.state, node.status.term, pacer)
         parts: list[bytes] = []

@@ -22,6 +22,7 @@ from coord.core.base.access import Needs
 from coord.node.rpc.access import Rules
 from coord.node.rpc.call import RETRY_AFTER_MS, Call, CallContext, Caller, Method, Route
 from coord.node.rpc.call_counts import CallCounts
+from coord.node.rpc.gate import Gate
 from coord.node.rpc.intake import (
     AnonymousCalls,
     AnonymousReads,
@@ -65,6 +66,10 @@ class Authenticate(Protocol):
 
     def __call__(self, call: Call, *, public: bool = False) -> Caller | Awaitable[Caller]: ...
 
+    def problem(self, caller: Caller) -> CallError | None:
+        """Return why a caller that was authenticated earlier is no longer valid, or None."""
+        ...
+
 
 class Forward(Protocol):
     """A function that sends a call to the leader and returns the response. See
@@ -94,6 +99,7 @@ class Dispatcher(grpc.GenericRpcHandler):
         forward: Forward,
         authenticate: Authenticate,
         rules: Rules,
+        gate: Gate,
         *,
         max_message_bytes: int,
         leader_wait_ms: int = 2_000,
@@ -119,6 +125,7 @@ class Dispatcher(grpc.GenericRpcHandler):
         self._forward = forward
         self._authenticate = authenticate
         self._rules = rules
+        self._gate = gate
         self.max_message_bytes = max_message_bytes
         self._leader_wait_s = leader_wait_ms / 1000
         self._methods: dict[str, Method] = {}
@@ -140,17 +147,13 @@ class Dispatcher(grpc.GenericRpcHandler):
         self._handlers[path] = handler
 
     def add_interceptor(self, intercept: Interceptor) -> None:
-        """Have a function look at every call before the other interceptors do. Idempotent."""
-        self.remove_interceptor(intercept)
+        """Have a function look at every call before the other interceptors do."""
         self._interceptors = (intercept, *self._interceptors)
-
-    def remove_interceptor(self, intercept: Interceptor) -> None:
-        """Undo `add_interceptor`. Idempotent."""
-        self._interceptors = tuple(one for one in self._interceptors if one is not intercept)
 
     def close(self) -> None:
         """Refuse new calls, because the node is shutting down."""
         self._closing = True
+        self._gate.close()
 
     def service(
         self, handler_call_details: grpc.HandlerCallDetails
@@ -169,6 +172,8 @@ class Dispatcher(grpc.GenericRpcHandler):
         call.path = path
         found = self._authenticate(call)
         call.caller = found if isinstance(found, Caller) else await found
+        if not self._gate.is_open:
+            await self._pass_gate(call)
         if path.startswith(_ETCD_PATHS):
             self.on_etcd_call(call)
         if self._interceptors:
@@ -278,6 +283,8 @@ class Dispatcher(grpc.GenericRpcHandler):
             raise errors.busy(RETRY_AFTER_MS)
         local_if = method.local_if
         try:
+            if not self._gate.is_open:
+                await self._pass_gate(call, public=method.public)
             if self._interceptors:
                 await self._intercept(method.path, call)
             if method.route is Route.HERE or (local_if is not None and local_if(call)):
@@ -286,6 +293,17 @@ class Dispatcher(grpc.GenericRpcHandler):
         finally:
             self._open.give_back(owner, 1)
             call.settle()
+
+    async def _pass_gate(self, call: Call, *, public: bool = False) -> None:
+        """Wait until the state is complete, and check the caller against it: the credentials may
+        have been revoked in the entries that were missing."""
+        if not await self._gate.wait(call):
+            return
+        if not call.on_stream:
+            found = self._authenticate(call, public=public)
+            call.caller = found if isinstance(found, Caller) else await found
+        elif (problem := self._authenticate.problem(call.caller)) is not None:
+            raise problem
 
     def _throttle(self, rates: Rates, user: str) -> None:
         wait_s = rates.take(user)
@@ -330,14 +348,14 @@ class Dispatcher(grpc.GenericRpcHandler):
         while True:
             attempted_at, contact = loop.time(), True
             try:
-                if leadership.is_leader:
+                if leadership.is_ready_leader:
                     return await self._handle(method, call)
-                if call.forwarded:
+                if call.forwarded and not leadership.is_leader:
                     raise errors.not_leader(leadership.leader_id, leadership.leader_address())
                 address = leadership.leader_address()
                 if address and leadership.leader_id != self._node_id:
                     return await self._hand_on(method, call, address)
-                problem = errors.no_leader()
+                problem = leadership.why_not_serving()
             except WriteBlockedError as error:
                 problem = replication_failure(error)
                 drop_frames(error)

@@ -1,6 +1,7 @@
-"""grpc.health.v1: the server ("") and every service are SERVING while a leader is known.
+"""grpc.health.v1: the server ("") and every service are SERVING while a leader is known and the
+node has caught up since its start.
 
-A node without a leader runs but cannot serve, so load balancers should use another one.
+Otherwise the node runs but cannot serve, so load balancers should use another one.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ class Health:
         return str(SERVICE_NAME)
 
     def follow(self, leadership: LeaderView) -> None:
-        """Report SERVING exactly while a leader is known."""
+        """Report SERVING exactly while the node can serve."""
         if not self._stopped:
-            self._show(serving=leadership.leader_id is not None)
+            self._show(serving=leadership.leader_id is not None and leadership.has_caught_up)
 
     async def stop(self) -> None:
         """Report NOT_SERVING from now on."""

@@ -12,6 +12,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -42,11 +43,11 @@ from coord.node.rpc.etcd.observers import ObserveStreams
 from coord.node.rpc.etcd.renewal import LoginRenewal
 from coord.node.rpc.etcd.watch.service import WatchStreams
 from coord.node.rpc.forwarding import Forwarder, NodeChannels
+from coord.node.rpc.gate import Gate
 from coord.node.rpc.health import Health
 from coord.node.rpc.intake import UNREAD_BYTES, WIRE_SLACK_BYTES
 from coord.node.rpc.methods import method_table
 from coord.node.rpc.own_commands import RENEW, OwnCommands
-from coord.node.rpc.restore_gate import RestoreGate
 from coord.node.rpc.services.activity import ActivityService
 from coord.node.rpc.services.auth import AuthService
 from coord.node.rpc.services.backups import BackupService
@@ -232,20 +233,20 @@ class RpcServer:
             age_ms=self.replicator.age_ms,
         )
         self._callers = StreamCallers(self.authenticator.problem, asyncio.get_running_loop())
+        self.leadership.on_caught_up(self._callers.look_now)
         self._dispatcher = Dispatcher(
             settings.node_id,
             self.leadership,
             self._forwarder,
             self.authenticator,
             self._rules,
+            Gate(self.state_machine, self.leadership, settings.leader_wait_ms),
             max_calls_per_second=settings.max_calls_per_second,
             max_message_bytes=settings.max_message_bytes,
             leader_wait_ms=settings.leader_wait_ms,
             debug=settings.debug,
             interceptors=interceptors,
         )
-        gate = RestoreGate(self.state_machine, self._dispatcher, settings.leader_wait_ms)
-        self.state_machine.on_restored(gate.on_restored)
         self.answers = self._dispatcher.room
         self.call_counts = self._dispatcher.counts
         self.history = History(
@@ -325,6 +326,7 @@ class RpcServer:
         public = WellFormed(server, self._dispatcher.anonymous_reads)
         self._health = Health(public, names)
         self.leadership.on_change(self._health.follow)
+        self.leadership.on_caught_up(partial(self._health.follow, self.leadership))
         if settings.reflection or settings.certificates is None:
             shown = [*names, self._health.service_name, reflection.SERVICE_NAME]
             reflection_pb2_grpc.add_ServerReflectionServicer_to_server(

@@ -157,11 +157,7 @@ def replication_failure(error: ReplicationError) -> CallError:
 
 def _blocked(why: str) -> CallError:
     if why == WriteBlock.DISK_FULL:
-        return CallError(
-            Code.RESOURCE_EXHAUSTED,
-            ServiceReason.DISK_FULL,
-            "writes are rejected until a majority of the nodes have free disk space",
-        )
+        return errors.disk_full()
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.WRITES_BLOCKED,

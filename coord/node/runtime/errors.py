@@ -98,12 +98,12 @@ def no_leader() -> CallError:
 
 
 def catching_up() -> CallError:
-    """The error if a node cannot tell yet who a caller is or what it may do. Nothing was done.
+    """The error if a node's state is too old to decide about a call. Nothing was done.
     Clients of every release retry this reason on another node."""
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.NO_LEADER,
-        "this node cannot check the credentials until it has caught up with a leader; try again",
+        "this node has not caught up with the cluster's log yet; try again",
     )
 
 
@@ -126,6 +126,15 @@ def busy(retry_after_ms: int, cause: str = "too many requests are waiting") -> C
         ServiceReason.BUSY,
         f"{cause}; try again after {retry_after_ms} ms",
         metadata={"retry_after_ms": str(retry_after_ms)},
+    )
+
+
+def disk_full() -> CallError:
+    """The error if the log can take no entry. Nothing was done."""
+    return CallError(
+        Code.RESOURCE_EXHAUSTED,
+        ServiceReason.DISK_FULL,
+        "writes are rejected until a majority of the nodes have free disk space",
     )
 
 

@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import Final
 
+from coord.common.durations import backoff
+from coord.node.runtime import errors
+from coord.node.runtime.errors import CallError
 from coord.node.runtime.sliced_calls import SlicedCalls
-from coord.replication.port import Member, ReplicaStatus, Replicator, Role
+from coord.replication.port import Member, ReplicaStatus, Replicator, Role, WriteBlock
+
+# The pauses between checks of a node that is catching up.
+_MIN_CHECK_S: Final = 0.002
+_MAX_CHECK_S: Final = 0.05
 
 
 class LeaderView:
     """A view that follows the role changes of a `Replicator`. Callbacks run after the fields are
-    updated."""
+    updated.
+
+    `has_caught_up` is True once this node has applied everything that was committed before it
+    started. `is_ready_leader` is True if it leads, and has applied everything that was committed
+    before its election. Only then may its state decide about a call."""
 
     def __init__(self, replicator: Replicator) -> None:
         self._replicator = replicator
@@ -21,6 +33,10 @@ class LeaderView:
             asyncio.get_running_loop().call_soon, _wake
         )
         self._callbacks: list[Callable[[LeaderView], None]] = []
+        self._caught_up_callbacks: list[Callable[[], None]] = []
+        self._next_check: asyncio.TimerHandle | None = None
+        self.has_caught_up = False
+        self.is_ready_leader = False
         self.is_leader = False
         self.leader_id: str | None = None
         self.term = 0
@@ -35,10 +51,27 @@ class LeaderView:
         """Register a callback for each change of role, term or known leader."""
         self._callbacks.append(callback)
 
+    def on_caught_up(self, callback: Callable[[], None]) -> None:
+        """Register a callback for the moment when `has_caught_up` becomes True."""
+        self._caught_up_callbacks.append(callback)
+
+    def check_progress(self) -> None:
+        """Find out now whether this node has caught up, instead of at the next periodic check."""
+        self._note_progress(self._replicator.status())
+
     def leader_address(self) -> str:
         """Return the leader's address for clients, or an empty text if there is none."""
         member = self.members.get(self.leader_id or "")
         return member.client_address if member else ""
+
+    def why_not_serving(self) -> CallError:
+        """Return the error for a call that found no leader, or a node that is catching up."""
+        if self.leader_id is None or (self.has_caught_up and not self.is_leader):
+            return errors.no_leader()
+        # A leader catches up only by committing an entry.
+        if self.is_leader and self._replicator.write_block_reason == WriteBlock.DISK_FULL:
+            return errors.disk_full()
+        return errors.catching_up()
 
     async def wait_for_change(self, timeout_s: float) -> None:
         """Wait for the next change, but no longer than `timeout_s`."""
@@ -63,9 +96,35 @@ class LeaderView:
         self.leader_id = status.leader_id
         self.term = status.term
         self.members = {member.node_id: member for member in status.members}
+        self.is_ready_leader = False
+        self._keep_checking(_MIN_CHECK_S, status)
         self.wake_all()
         for callback in self._callbacks:
             callback(self)
+
+    def _keep_checking(self, pause_s: float, status: ReplicaStatus | None = None) -> None:
+        """Check the progress until this node has caught up. It makes none without a leader."""
+        if self._next_check is not None:
+            self._next_check.cancel()
+            self._next_check = None
+        status = status or self._replicator.status()
+        self._note_progress(status)
+        if status.catching_up and status.leader_id is not None:
+            self._next_check = asyncio.get_running_loop().call_later(
+                pause_s, self._keep_checking, backoff(pause_s, _MAX_CHECK_S)
+            )
+
+    def _note_progress(self, status: ReplicaStatus) -> None:
+        if status.catching_up:
+            return
+        if self.is_leader and not self.is_ready_leader:
+            self.is_ready_leader = True
+            self.wake_all()
+        if not self.has_caught_up:
+            self.has_caught_up = True
+            self.wake_all()
+            for callback in self._caught_up_callbacks:
+                callback()
 
 
 def _wake(waiting: asyncio.Future[None]) -> None:

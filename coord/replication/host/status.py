@@ -52,6 +52,7 @@ def status_of(
         blocked=tuple(replica.vitals.blocked_peers()),
         alarms=alarms_of(replica),
         epoch=replica.own_join.stored.epoch,
+        catching_up=replica.catch_up.is_under_way,
     )
 
 
@@ -70,6 +71,7 @@ def status_before_start(config: ReplicationConfig) -> ReplicaStatus:
         snapshot_index=0,
         write_block_reason=None,
         members=config.members,
+        catching_up=True,
     )
 
 

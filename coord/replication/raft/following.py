@@ -17,6 +17,7 @@ from coord.replication.messages import Message
 from coord.replication.port import Role
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.message_filter import Append, examine_append, pass_over
+from coord.replication.raft.reads.catch_up import CatchUp
 from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.snapshots.exchange import SnapshotExchange
@@ -32,6 +33,7 @@ class Following:
         joining: JoinProtocol,
         snapshots: SnapshotExchange,
         staleness: StalenessBound,
+        catch_up: CatchUp,
         state_check: StateCheck,
     ) -> None:
         self._context = context
@@ -44,6 +46,7 @@ class Following:
         self._joining = joining
         self._snapshots = snapshots
         self._staleness = staleness
+        self._catch_up = catch_up
         self._state_check = state_check
         self._presence_s = context.settings.heartbeat_s / 2  # unless the leader asks for a reply
         self._max_unsynced_bytes = context.settings.max_unsynced_bytes
@@ -79,6 +82,8 @@ class Following:
             verdict = pass_over(append, commit_index)
         self._answering = (message["append"], message["read"])
         self._staleness.confirmed(message.get("fresh", ()))
+        if not self._catch_up.has_goal:
+            self._catch_up.heard_first_append(message["term"], message["commit"])
         if "turn" in message:
             self._context.turns.named(message["turn"], now)
         self._engine.receive(peer_id, verdict.to_engine)

@@ -36,6 +36,7 @@ from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.plausibility import PlausibilityCheck
+from coord.replication.raft.reads.catch_up import CatchUp
 from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.replica_ports import Boot, OwnRun, ReplicaPorts
@@ -92,6 +93,7 @@ class Replica:
         self.reconfiguration = Reconfiguration(context, self.known_peers, self._joining)
         self._changes = RoleChanges(context, self.reconfiguration)
         self.staleness = StalenessBound(context.outbox, ports.real_now)
+        self.catch_up = CatchUp(context)
         self.state_check = StateCheck(
             context.electorate,
             settings.state_check_s,
@@ -125,7 +127,7 @@ class Replica:
             context, self._joining, self.reconfiguration, self.snapshots, self.staleness
         )
         self._following = Following(
-            context, self._joining, self.snapshots, self.staleness, self.state_check
+            context, self._joining, self.snapshots, self.staleness, self.catch_up, self.state_check
         )
         self._joining.admits = self.leading.admits
         self._changes.listeners = (self.snapshots, self.leading, self.known_peers)

@@ -75,10 +75,11 @@ class StreamCallers:
     def _on_time(self) -> None:
         self._timer = None
         if self._streams:
-            self._look()
+            self.look_now()
             self._look_later(self.idle_s)
 
-    def _look(self) -> None:
+    def look_now(self) -> None:
+        """End the streams whose callers are no longer valid."""
         for caller, streams in self._streams.items():
             error = self._problem(caller)
             if error is not None:

@@ -6,6 +6,8 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
+_REPLAY: Final = "tests/integration/test_replaying_node.py"
+
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "a-learner-is-ready",
@@ -13,6 +15,34 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if status.role is Role.LEARNER:",
         "if False:",
         "tests/integration/test_probes.py::test_a_node_is_ready_only_if_it_votes_and_is_up_to_date",
+    ),
+    mutant(
+        "a-replaying-node-serves-calls",
+        "coord/node/rpc/gate.py",
+        "self._leadership.has_caught_up and not",
+        "not",
+        _REPLAY,
+    ),
+    mutant(
+        "a-new-leader-serves-before-it-has-applied-its-first-entry",
+        "coord/node/rpc/dispatcher.py",
+        "if leadership.is_ready_leader:",
+        "if leadership.is_leader:",
+        _REPLAY,
+    ),
+    mutant(
+        "a-partial-state-authenticates-callers",
+        "coord/node/rpc/dispatcher.py",
+        "if not await self._gate.wait(call):",
+        "if await self._gate.wait(call) is not None:",
+        _REPLAY,
+    ),
+    mutant(
+        "a-follower-has-caught-up-with-any-entry-of-the-term",
+        "coord/replication/raft/reads/catch_up.py",
+        "applied >= index and ",
+        "",
+        _REPLAY,
     ),
     mutant(
         "doctor-trusts-a-former-leader",

@@ -41,9 +41,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "served-before-the-revision-is-raised",
-        "coord/node/rpc/restore_gate.py",
-        "self._dispatcher.add_interceptor(self)",
-        "pass",
+        "coord/node/rpc/gate.py",
+        "has_caught_up and not state.ctx.restoring",
+        "has_caught_up",
         _CLUSTER,
     ),
     mutant(
