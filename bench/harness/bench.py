@@ -121,7 +121,7 @@ class Bench:
             "client_cpu_s": max(after[1] - before[1], 0.0),
         }
 
-    def settle(self, system: System) -> None:
+    def settle(self, system: System, calm_cores: float = CALM_CORES) -> None:
         """Return when the servers have little left to do, or after `SETTLE_S`.
 
         Filling them leaves work behind, such as snapshots and checkpoints.
@@ -132,7 +132,7 @@ class Bench:
             before, start = cpu_seconds(system.pids()), time.monotonic()
             time.sleep(SETTLE_LOOK_S)
             used = cpu_seconds(system.pids()) - before
-            calm = used < CALM_CORES * (time.monotonic() - start)
+            calm = used < calm_cores * (time.monotonic() - start)
 
     def new_directory(self, name: str) -> Path:
         path = self.directory / f"{name}-{next(self._numbers)}"

@@ -498,7 +498,7 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Message to a suspended agent, in durable writes", WAKE, 3, "x").relaxed(4.6),
     # 1,005 to 1,016, so a small margin is enough
     _value(0, "Memory of an idle mailbox", MAILBOX_BYTES, 1_000, "bytes").relaxed(1_050),
-    _value(0, "100,000 idle mailboxes: CPU", MAILBOX_CPU, 0.5, "%").relaxed(17),  # 13 to 14
+    _value(0, "100,000 idle mailboxes: CPU", MAILBOX_CPU, 0.5, "%"),
     _value(
         0, "Cycle with a scrape every 5 s, times that without", SCRAPED, 0.97, "x", at_most=False
     ),

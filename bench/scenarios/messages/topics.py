@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from typing import Final
 
@@ -23,6 +24,7 @@ TO_AGENT: Final = "message to a suspended agent"
 
 _AGENTS: Final = 100  # all are woken before the first has lingered and completes
 _SENDERS: Final = 256
+_IDLE_CORES: Final = 0.1  # of all nodes together; a snapshot takes up to a quarter of a core
 _COORD: Final = frozenset({"coord"})
 
 
@@ -57,7 +59,8 @@ def _idle(bench: Bench, system: System) -> Mapping[str, Metrics]:
     """Each mailbox has had one message, which was received."""
     assert isinstance(system, CoordSystem)
     count = bench.timing.mailboxes
-    with bench.fresh(CoordSystem(system.nodes)) as own:
+    # The state check that follows the writes would run during the measurement, at 4% of a core.
+    with bench.fresh(CoordSystem(system.nodes, settings={"state_check_interval_ms": 0})) as own:
         assert isinstance(own, CoordSystem)
 
         def use(mailboxes: int, messages: int) -> None:
@@ -69,9 +72,12 @@ def _idle(bench: Bench, system: System) -> Mapping[str, Metrics]:
         memory = memory_bytes(own.leader_pid())
         use(count, count)
         bench.settle(own)
+        time.sleep(bench.timing.waiting_s)  # the lull after the writes starts a snapshot
+        grown = memory_bytes(own.leader_pid()) - memory
+        bench.settle(own, _IDLE_CORES)
         busiest = idle_cpu(bench, own)["busiest_node_percent"]
         figures = {
-            "bytes_each": (memory_bytes(own.leader_pid()) - memory) / count,
+            "bytes_each": grown / count,
             "cpu_percent": max(0.0, busiest - without),
             "busiest_node_percent": busiest,
         }
