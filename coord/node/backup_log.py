@@ -1,8 +1,8 @@
 """Continuous backup: the leader copies committed log entries to the backups' destination.
 
 The destination is the only record of the progress. A new leader lists it, and continues after the
-last piece if its own log has that entry. Otherwise it asks the schedule for a full backup, with
-which a new chain begins (`coord.storage.backup.pieces`). The log never waits for any of this."""
+last piece of its own history if its log has that entry. Otherwise it asks the schedule for a full
+backup, with which a new chain begins (`coord.storage.backup.pieces`). Writes never wait for it."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ import structlog
 from coord.common.records import dataclass
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import LOG_BACKUP_LEVEL
+from coord.node.backup_history import BackupHistory
 from coord.node.codec.envelope import decode_envelope
 from coord.node.config import ServerConfig
 from coord.node.rpc.services.context import Backend
 from coord.node.rpc.version import VERSION
+from coord.node.runtime.errors import CallError
 from coord.replication.membership import voters_setting
-from coord.replication.port import AppliedEntry, KeepsLog, ReplicationError, Role
+from coord.replication.port import AppliedEntry, KeepsLog, NotLeaderError, ReplicationError, Role
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
-from coord.storage.backup.listing import list_destination
 from coord.storage.backup.manifest import LOG, Manifest
-from coord.storage.backup.periods import Period
 from coord.storage.backup.pieces import Piece, write_piece
 from coord.storage.backup.store import BackupStore
 
@@ -51,10 +51,11 @@ log = structlog.get_logger("coord.backup")
 class _Chain:
     """The chain that this node extends. `end` is its last stored piece, or an empty one at its
     start. The `pending` entries follow it, and stay here if the log drops them. `oldest_backup` is
-    empty until the destination has been listed."""
+    empty until the destination has been listed. This node leads in `term`."""
 
     end: Piece
     key: BackupKey | None
+    term: int
     oldest_backup: str = ""
     pending: list[AppliedEntry] = field(default_factory=list)
     pending_bytes: int = 0
@@ -76,6 +77,7 @@ class LogBackup:
         self, config: ServerConfig, backend: Backend, raft_log: KeepsLog, store: BackupStore
     ) -> None:
         self.needs_backup = False
+        self.history = BackupHistory(backend, store)
         self._config = config
         self._backend = backend
         self._raft_log = raft_log
@@ -93,7 +95,7 @@ class LogBackup:
         is_first = not backups_of(backend.state).slot_unix_ms
         if (self.needs_backup or is_first) and backend.state.level >= LOG_BACKUP_LEVEL:
             start = Piece(name, index, index, backend.leadership.term, backend.state.wall_ms)
-            self._chain, self.needs_backup, self._due = _Chain(start, key), True, 0.0
+            self._chain, self.needs_backup, self._due = _Chain(start, key, start.term), True, 0.0
 
     def backup_stored(self) -> None:
         """Store the entries up to the new backup, and then list the destination again."""
@@ -157,8 +159,10 @@ class LogBackup:
         try:
             await self._extend()
             self._has_failed = False
-        except BackupError as error:
-            self._report(str(error))
+        except NotLeaderError:
+            pass
+        except (BackupError, CallError, ReplicationError) as error:
+            self._report(error.message if isinstance(error, CallError) else str(error))
         except Exception as error:  # this job must outlive a bug in a library
             log.exception("backup.crashed")
             self._report(f"unexpected {type(error).__name__}; see the leader's log")
@@ -172,6 +176,8 @@ class LogBackup:
             await self._find_chain(key)
         if (chain := self._chain) is None:
             return
+        if self.history.ancestry(chain.term) is None:  # the feature level was raised
+            await self._watched(self.history.survey())
         await self._store(chain, await self._confirmed_time())
         if self.needs_backup or chain is not self._chain:
             return
@@ -189,19 +195,20 @@ class LogBackup:
 
     async def _find_chain(self, key: BackupKey | None) -> None:
         """List the destination, and continue its last period if that can be restored."""
-        series = backups_of(self._backend.state).series
-        periods = await self._in_thread(lambda place: _logged_periods(place, series))
-        if not periods:
+        survey = await self._watched(self.history.survey())
+        periods = [one for one in survey.own.periods if one.pieces]
+        # A side of a fork gets a backup of its own, with which the operator can select it.
+        if not periods or (self._chain is None and periods[-1].pieces[-1].name in survey.shared):
             self._begin_again("")
             return
         end, backups = periods[-1].pieces[-1], periods[-1].backups
-        chain = self._chain or _Chain(end, key)
+        chain = self._chain or _Chain(end, key, survey.term)
         if not backups or end.chain != chain.end.chain:
             self._begin_again("the destination lacks a backup or a log file")
         elif any(info.key_id != (key.id if key else "") for info in backups.values()):
             self._begin_again("")
         else:
-            self._chain, chain.oldest_backup = chain, min(backups)
+            self._chain, chain.oldest_backup = chain, next(iter(backups))
             self._activity.restorable_from_ms = periods[-1].from_ms
             self._activity.restorable_until_ms = periods[-1].until_ms
 
@@ -235,7 +242,11 @@ class LogBackup:
 
     async def _store(self, chain: _Chain, confirmed_ms: int) -> None:
         self._collect(chain)
-        taken, (index, term) = list(chain.pending), chain.position
+        if (ancestry := self.history.ancestry(chain.term)) is None:
+            return
+        # A deposed leader may have applied entries that follow the end of its branch.
+        taken = [one for one in chain.pending if one.term <= chain.term]
+        index, term = (taken[-1].at, taken[-1].term) if taken else (chain.end.last, chain.end.term)
         # A replica that failed within an entry does not lead.
         status = self._backend.replicator.status()
         is_current = (
@@ -245,9 +256,12 @@ class LogBackup:
         until_ms = max(confirmed_ms if is_current else 0, _last_time(taken))
         if not taken and not until_ms:
             return
-        piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms or chain.end.until_ms)
+        until_ms = until_ms or chain.end.until_ms
+        piece = Piece(chain.end.chain, chain.end.last, index, term, until_ms, ancestry.branch)
         entries = [(one.at, one.data) for one in taken if one.data is not None]
-        await self._in_thread(lambda place: write_piece(place, piece, manifest, entries, chain.key))
+        await self._in_thread(
+            lambda place: write_piece(place, piece, manifest, entries, chain.key, ancestry)
+        )
         chain.end = piece
         del chain.pending[: len(taken)]
         chain.pending_bytes -= _size(taken)
@@ -284,16 +298,6 @@ class LogBackup:
         self._activity.log_failure.set(
             why and f"continuous backup: {why}", self._backend.clock.wall_ms()
         )
-
-
-def _logged_periods(place: Destination, series: str) -> list[Period]:
-    try:
-        periods = list_destination(place, series).periods.get(series, [])
-    except BackupError as error:
-        if isinstance(error.__cause__, FileNotFoundError):  # a new directory
-            return []
-        raise
-    return [one for one in periods if one.pieces]
 
 
 def _size(entries: list[AppliedEntry]) -> int:

@@ -3,9 +3,10 @@
 Time is divided into slots of one interval. The log records the last completed slot, so a new or
 restarted leader neither repeats nor skips the current one. A leader confirms its leadership before
 it publishes a file. If it fails between publishing and recording, its successor finds the file
-under the slot's name and records it.
+of that slot and records it.
 
-If continuous backup needs a full backup between two slots, the current second is an extra slot."""
+If continuous backup or a fork needs a backup between two slots, the current second becomes an extra
+slot."""
 
 from __future__ import annotations
 
@@ -16,21 +17,21 @@ from contextlib import aclosing, suppress
 from typing import Final
 
 import structlog
-from google.protobuf.message import Message
 
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
+from coord.node.backup_history import BackupHistory, Survey, submit
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
 from coord.node.codec.backups import BackupKind
-from coord.node.codec.commands import decode
 from coord.node.config import ServerConfig
 from coord.node.rpc.services.backups import backup_parts
-from coord.node.rpc.services.context import Backend, accepted
+from coord.node.rpc.services.context import Backend
 from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
 from coord.replication.port import NotLeaderError, ReplicationError
+from coord.storage.backup.ancestry import branch_of
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, BackupExistsError
@@ -40,6 +41,7 @@ from coord.storage.backup.store import BackupStore
 
 _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000
+_HAND_OVER_AGAIN_S: Final = 30.0
 # A completed slot that lies further ahead than this came from a wrong clock.
 _MAX_CLOCK_SKEW_MS: Final = 600_000
 _LEVEL_TOO_LOW: Final = (
@@ -70,6 +72,12 @@ class BackupSchedule:
     ) -> None:
         self._backup_store = store or store_of(config)
         self._continuous = continuous
+        self._history = (
+            continuous.history if continuous else BackupHistory(backend, self._backup_store)
+        )
+        self._pruned_in_branch = ""
+        self._hand_overs = 0
+        self._hand_over_at = 0.0
         self._extra_pause_ms = 0  # the least time between the last backup and an extra one
         self._config = config
         self._backend = backend
@@ -84,6 +92,7 @@ class BackupSchedule:
         """Take backups until cancelled."""
         while True:
             await self.step()
+            await self._hand_over_if_clock_is_wrong()
             await self._backend.leadership.wait_for_change(_POLL_S)
 
     async def step(self) -> None:
@@ -93,10 +102,13 @@ class BackupSchedule:
             self._clear()  # some leader has completed a backup since
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
+            self._history.reset()
         elif state.level < BACKUPS_LEVEL:
             if state.revision:  # a new cluster raises its level in a moment
                 self._report(_LEVEL_TOO_LOW)
-        elif self._due_slot() is not None and loop.time() >= self._retry_at:
+        elif self._due_slot() is None:
+            await self._history.watch()
+        elif loop.time() >= self._retry_at:
             try:
                 problem = await self._attempt()
             except NotLeaderError:
@@ -111,6 +123,27 @@ class BackupSchedule:
                 if problem:
                     self._report(problem)
 
+    async def _hand_over_if_clock_is_wrong(self) -> None:
+        """A store checks the time of a request, and TLS that of a certificate. Both use the
+        machine's clock, even if the majority's time has replaced it elsewhere."""
+        backend, now = self._backend, asyncio.get_running_loop().time()
+        if not backend.clock.correction_ms():
+            self._hand_overs = 0
+        elif (
+            backend.leadership.is_leader
+            and backend.backups.failure.error
+            and now >= self._hand_over_at
+        ):
+            members = backend.leadership.members.values()
+            peers = [m.node_id for m in members if not m.learner and m.node_id != backend.node_id]
+            # The usual choice may have a wrong clock too, and would then hand back each time.
+            targets = [None, *sorted(peers)]
+            target = targets[self._hand_overs % len(targets)]
+            self._hand_overs, self._hand_over_at = self._hand_overs + 1, now + _HAND_OVER_AGAIN_S
+            self._log.warning("backup.handing_over", why="backups fail, and the clock is wrong")
+            with suppress(ReplicationError):
+                await backend.replicator.transfer_leadership(target)
+
     def _due_slot(self) -> int | None:
         now_ms = self._wall_ms()
         slot = now_ms - now_ms % self._config.backup_interval_ms
@@ -118,7 +151,7 @@ class BackupSchedule:
         if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS:
             return slot
         extra = now_ms - now_ms % 1_000
-        is_needed = self._continuous is not None and self._continuous.needs_backup
+        is_needed = any(one and one.needs_backup for one in (self._continuous, self._history))
         return extra if is_needed and extra > done + self._extra_pause_ms else None
 
     async def _attempt(self) -> str:
@@ -131,19 +164,27 @@ class BackupSchedule:
         if not backups_of(backend.state).series:
             await self._advance(secrets.token_hex(8), 0)
         key = await self._backup_store.key()
-        return await self._backup_store.use(lambda place: self._take(place, slot, key))
+        survey = await self._history.survey()
+        if self._history.needs_backup:  # only an entry that the other side lacks shows the fork
+            last = backups_of(backend.state)
+            await self._advance(last.series, last.slot_unix_ms)
+        return await self._backup_store.use(lambda place: self._take(place, survey, slot, key))
 
-    async def _take(self, place: Destination, slot: int, key: BackupKey | None) -> str:
+    async def _take(
+        self, place: Destination, survey: Survey, slot: int, key: BackupKey | None
+    ) -> str:
         backend, config, in_thread = self._backend, self._config, self._backup_store.in_thread
         series_id = backups_of(backend.state).series
-        series = Series(place, backend.cluster_id, series_id)
-        name, problem = series.name_of(slot), ""
+        series = Series(
+            place, backend.cluster_id, series_id, survey.ancestry, self._history.headers
+        )
+        name, problem = _name_for(slot, series, survey), ""
         # Until an upgrade is complete, the previous release must be able to restore the file.
         history = config.backup_history and backend.state.level >= HISTORY_COPY_LEVEL
         try:
-            await self._store(place, series, name, key, history=history)
+            await self._store(place, series, survey.term, name, key, history=history)
         except _HistoryError as error:
-            await self._store(place, series, name, key, history=False)
+            await self._store(place, series, survey.term, name, key, history=False)
             problem = (
                 f"the state was saved, but not the run history ({error}); check the disk of "
                 f"node {backend.node_id}, or set backup_history = false"
@@ -154,11 +195,14 @@ class BackupSchedule:
             created_unix_ms=manifest.created_unix_ms,
             node_id=manifest.node_id,
         )
-        await self._submit(BackupKind.RECORD_BACKUP, record)
+        await submit(backend, BackupKind.RECORD_BACKUP, record)
         await self._advance(series_id, slot)
         self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
         self._stored(slot)
-        keep = config.backup_keep
+        # A new leader may be a copy. It spares all backups of the original until that has had an
+        # interval in which to show the fork.
+        keep = config.backup_keep + (survey.ancestry.branch != self._pruned_in_branch)
+        self._pruned_in_branch = survey.ancestry.branch
         for pruned in await in_thread(lambda: series.prune(name, keep, key, history=history)):
             self._log.info("backup.pruned", path=place.path(pruned))
         await in_thread(lambda: series.prune_log(name, keep))
@@ -168,11 +212,19 @@ class BackupSchedule:
         """Extra backups become rarer, or a lasting fault would soon replace all the older ones."""
         is_extra = slot % self._config.backup_interval_ms
         self._extra_pause_ms = max(_FIRST_RETRY_MS, 4 * self._extra_pause_ms) if is_extra else 0
+        self._history.backup_stored()
         if self._continuous is not None:
             self._continuous.backup_stored()
 
     async def _store(
-        self, place: Destination, series: Series, name: str, key: BackupKey | None, *, history: bool
+        self,
+        place: Destination,
+        series: Series,
+        term: int,
+        name: str,
+        key: BackupKey | None,
+        *,
+        history: bool,
     ) -> None:
         """Write the slot's file, unless an earlier attempt has done so."""
         store = self._backup_store
@@ -184,18 +236,28 @@ class BackupSchedule:
             self._log.debug("backup.cleanup_failed", why=str(error))
         barrier = self._backend.replicator.read_barrier
         with suppress(BackupExistsError):
-            async with aclosing(self._parts_while_leading(name, key, history)) as parts:
+            async with aclosing(self._parts_while_leading(term, name, key, history)) as parts:
                 await save(
-                    parts, place, key, name=name, before_commit=barrier, thread=store.new_thread()
+                    parts,
+                    place,
+                    key,
+                    name=name,
+                    ancestry=series.ancestry,
+                    before_commit=barrier,
+                    thread=store.new_thread(),
                 )
 
     async def _parts_while_leading(
-        self, name: str, key: BackupKey | None, history: bool
+        self, term: int, name: str, key: BackupKey | None, history: bool
     ) -> AsyncGenerator[pb.BackupPart]:
         backend, leadership = self._backend, self._backend.leadership
         await backend.replicator.read_barrier()
-        term, now_ms = leadership.term, self._wall_ms()
-        copy = backup_parts(backend, is_current=True, unix_ms=now_ms, history=history)
+        # The state is taken right now, and must lie within the branch that the name gives.
+        ancestry = self._history.ancestry(term)
+        is_same_term = backend.replicator.status().term == term
+        if not is_same_term or not ancestry or ancestry.branch != branch_of(name):
+            raise NotLeaderError(leadership.leader_id)
+        copy = backup_parts(backend, is_current=True, unix_ms=self._wall_ms(), history=history)
         in_history = False  # its first item arrives before anything is read from the disk
         try:
             async with aclosing(copy) as parts:
@@ -217,13 +279,7 @@ class BackupSchedule:
 
     async def _advance(self, series_id: str, slot: int) -> None:
         request = pb.AdvanceBackupScheduleRequest(series=series_id, slot_unix_ms=slot)
-        await self._submit(BackupKind.ADVANCE_BACKUP_SCHEDULE, request)
-
-    async def _submit(self, kind: BackupKind, request: Message) -> None:
-        if not self._backend.leadership.is_leader:
-            raise NotLeaderError(self._backend.leadership.leader_id)
-        raw = request.SerializeToString()
-        accepted(await self._backend.proposer.submit(kind, raw, decode(kind, raw)))
+        await submit(self._backend, BackupKind.ADVANCE_BACKUP_SCHEDULE, request)
 
     def _failed(self, why: str) -> None:
         wait_ms = backoff(_FIRST_RETRY_MS, self._config.backup_interval_ms, min(self._failures, 6))
@@ -241,3 +297,14 @@ class BackupSchedule:
 
     def _reset_backoff(self) -> None:
         self._failures, self._retry_at = 0, 0.0
+
+
+def _name_for(slot: int, series: Series, survey: Survey) -> str:
+    """Return the newest backup if it is that of this slot, and otherwise a free name. A clock that
+    was wrong reaches a slot twice, and the file from the first time holds an old state."""
+    for newest in list(survey.own.backups)[-1:]:
+        if newest == series.name_of(slot, branch_of(newest)) and newest not in survey.shared:
+            return newest
+    while (name := series.name_of(slot)) in survey.taken:
+        slot += 1_000
+    return name

@@ -14,6 +14,7 @@ import structlog
 from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL, STANDARD_CERTIFICATES_LEVEL
+from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import check_backup_settings, store_of
@@ -140,6 +141,8 @@ class Node:
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
         self._start_wiper()
         self._start_copier()
+        ending = end_branches(self.server.backend)
+        self._watching.append(asyncio.create_task(ending, name="backup-branches"))
         if self.config.backup_destination:
             self._start_backups()
         if self.config.http_listen:

@@ -103,3 +103,17 @@ class AdvanceBackupScheduleRequest(_message.Message):
     series: str
     slot_unix_ms: int
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., series: _Optional[str] = ..., slot_unix_ms: _Optional[int] = ...) -> None: ...
+
+class SwitchBackupBranchRequest(_message.Message):
+    __slots__ = ("header", "branch", "term", "previous_end", "is_forked")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    BRANCH_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_END_FIELD_NUMBER: _ClassVar[int]
+    IS_FORKED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    branch: str
+    term: int
+    previous_end: int
+    is_forked: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., branch: _Optional[str] = ..., term: _Optional[int] = ..., previous_end: _Optional[int] = ..., is_forked: bool = ...) -> None: ...

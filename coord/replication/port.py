@@ -311,6 +311,11 @@ class KeepsLog(Protocol):
         on disk are loaded for a later call, unless the replica has failed."""
         ...
 
+    def end_of_term(self, term: int) -> int:
+        """Return the index of the last entry of this term or an earlier one. If the log no longer
+        reaches back to it, return an index after it."""
+        ...
+
 
 class Replicator(Protocol):
     """The replicated log. All methods are called on the event loop of the node."""

@@ -126,7 +126,7 @@ groups:
   - name: coord-storage
     rules:
       - alert: CoordNodeAlarm
-        expr: coord_alarm{alarm!~"BACKUP_FAILED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
+        expr: coord_alarm{alarm!~"BACKUP_FAILED|BACKUP_FORKED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -183,6 +183,14 @@ groups:
         annotations:
           summary: "Scheduled backups are failing."
           runbook: docs/operations/alerts.md#coordbackupfailing
+
+      - alert: CoordBackupForked
+        expr: max by (job) (max_over_time(coord_alarm{alarm="BACKUP_FORKED"}[3m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A copy of the cluster has written to its backup destination."
+          runbook: docs/operations/alerts.md#coordbackupforked
 
       - alert: CoordBackupOverdue
         expr: |

@@ -197,23 +197,6 @@ async def test_deleted_files_and_a_new_key_begin_a_new_chain(tmp_path, monkeypat
         assert not any(secret in file.read_bytes() for file in nodes.place.iterdir())
 
 
-async def test_a_cluster_that_returns_from_a_volume_snapshot_begins_a_new_chain(tmp_path):
-    async with BackedUpNodes(tmp_path) as nodes:
-        for life in ("shared", "abandoned", "current"):
-            await nodes.serving()
-            await nodes.stored()
-            async with nodes.client() as client:
-                for number in range(20):
-                    await client.kv.put(f"{life}/{number}", "")
-            await assert_nothing_is_lost(nodes)
-            if life == "shared":
-                shutil.copytree(nodes.data(), tmp_path / "volume")
-            elif life == "abandoned":
-                nodes.lose_disk("n1")
-                (tmp_path / "volume").rename(nodes.data())
-        assert len(nodes.periods()) == 2
-
-
 async def test_a_restored_cluster_succeeds_the_original_but_an_empty_one_does_not(tmp_path):
     async with BackedUpNodes(tmp_path) as nodes:
         await nodes.serving()

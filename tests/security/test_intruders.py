@@ -58,6 +58,7 @@ NO_METHOD: Final = {
     "EvictRuns",
     "SealJournals",
     "AdvanceBackupSchedule",
+    "SwitchBackupBranch",
     "SubtractCosts",
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""

@@ -15,7 +15,7 @@ from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.backups.commands import AdvanceBackupSchedule, RecordBackup
+from coord.core.backups.commands import AdvanceBackupSchedule, RecordBackup, SwitchBackupBranch
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.base.values import ZSTD, Compressed
@@ -494,6 +494,12 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.ADVANCE_BACKUP_SCHEDULE: (
         backup_pb2.AdvanceBackupScheduleRequest(header=HEADER, series="s", slot_unix_ms=3),
         AdvanceBackupSchedule("s", 3),
+    ),
+    K.SWITCH_BACKUP_BRANCH: (
+        backup_pb2.SwitchBackupBranchRequest(
+            header=HEADER, branch="b", term=2, previous_end=3, is_forked=True
+        ),
+        SwitchBackupBranch("b", 2, 3, True),
     ),
     K.BULK_TASKS: (
         bulk_pb2.BulkTasksRequest(

@@ -13,7 +13,12 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.amounts import bound_ms
-from coord.cli.cluster.point_in_time import rebuild, restorable_periods
+from coord.cli.cluster.point_in_time import (
+    describe_history,
+    history_lines,
+    rebuild,
+    restorable_periods,
+)
 from coord.cli.cluster.restore import node_in, report_restore, warn_about_owner
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
@@ -22,8 +27,10 @@ from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.interrupts import take_interrupts
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+from coord.node.recovery.forks import SeveralHistoriesError
 from coord.node.recovery.moments import NO_LIMIT, Moment, iso_time
 from coord.storage.backup.encryption import BackupKey, create_key, read_key
+from coord.storage.backup.histories import rivals_of
 from coord.storage.backup.listing import list_backups
 from coord.storage.backup.locations import is_encrypted, open_backup
 from coord.storage.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
@@ -89,8 +96,8 @@ async def create(
         typer.Option(
             "--from",
             metavar="DESTINATION",
-            help="Build the backup from a cluster's `backup_destination`, or starting from one "
-            "scheduled backup there. Needs no cluster, and includes the run history.",
+            help="Build the backup from a cluster's `backup_destination`, or from the history of "
+            "one file there. Needs no cluster, and includes the run history.",
         ),
     ] = None,
     until: Annotated[
@@ -140,7 +147,10 @@ async def create(
     with _cleanup_on_sigterm():
         if source is not None:
             moment = Moment(*[limit or NO_LIMIT for limit in limits])
-            info, dropped = await rebuild(source, destination, key_in(key_file), moment)
+            try:
+                info, dropped = await rebuild(source, destination, key_in(key_file), moment)
+            except SeveralHistoriesError as error:
+                raise _list_choices(cli, error, destination, key_file, moment) from None
         elif data_dir is not None:
             from coord.node.recovery.offline_backup import back_up_directory
 
@@ -172,6 +182,26 @@ async def create(
     warn_if_incomplete(info)
 
 
+def _list_choices(
+    cli: Remote, error: SeveralHistoriesError, out: str, key_file: Path | None, moment: Moment
+) -> CommandError:
+    """Print each history with the command that selects it, and return the error."""
+    given = {
+        "--key-file": key_file,
+        "--until": moment.until_ms != NO_LIMIT and iso_time(moment.until_ms),
+        "--before-revision": moment.before_revision != NO_LIMIT and moment.before_revision,
+        "--before-index": moment.before_index != NO_LIMIT and moment.before_index,
+        "-o": cli.out.is_json and "json",
+    }
+    options = [str(word) for pair in given.items() if pair[1] for word in pair]
+    described = [describe_history(one, error.listing, out, options) for one in error.histories]
+    if cli.out.is_json:
+        cli.out.json({"histories": described})
+    for line in history_lines(described):
+        note(line)
+    return CommandError(f"{error.cause}; run the command of the history that you want")
+
+
 def _moment_reached(manifest: Manifest, dropped: int) -> str:
     unix_ms = manifest.created_unix_ms if manifest.source == QUORUM else manifest.state_unix_ms
     later = counted(dropped, "later entry", "later entries")
@@ -183,13 +213,22 @@ def _moment_reached(manifest: Manifest, dropped: int) -> str:
 def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) -> None:
     """List the backups in a destination, oldest first. Needs no cluster and no key.
 
-    With continuous backups, this also shows the periods that can be restored."""
+    With continuous backups, this also shows the periods that can be restored. If the backups have
+    forked, it shows each history."""
     out, listing = output_of(ctx, output), list_backups(destination)
-    periods = sorted(restorable_periods(listing), key=lambda one: one["from_unix_ms"])
+    periods, everything = list(restorable_periods(listing)), listing.histories
+    is_known = not any(one.error for one in everything)
+    forks = [
+        describe_history(one, listing, "restore", ())
+        for one in everything
+        if is_known and rivals_of(one, everything)
+    ]
     if out.is_json:
         problems = [{"path": path, "error": error} for path, error in listing.problems.items()]
         backups = [_as_json(info) for info in listing.backups]
-        out.json({"backups": backups, "restorable": periods, "problems": problems})
+        out.json(
+            {"backups": backups, "restorable": periods, "problems": problems, "histories": forks}
+        )
         return
     out.table(
         (
@@ -218,6 +257,10 @@ def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) ->
             f"restorable: {iso_time(one['from_unix_ms'])} to {iso_time(one['until_unix_ms'])} "
             f"(cluster {one['cluster_id']}, series {one['series']})"
         )
+    if forks:
+        note("warning: the backups have forked, so a restore must choose a history")
+    for line in history_lines(forks):
+        out.line(line)
     for error in listing.problems.values():
         note(f"warning: {error}")
 

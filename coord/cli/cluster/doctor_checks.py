@@ -78,6 +78,9 @@ _DEGRADED_ADVICE: Final = {
     "CLIENT_PORT_UNREACHABLE": "Most nodes cannot connect to {address}. Check the firewall and the "
     "node's `listen` setting.",
     "CLOCK_WRONG": "Synchronize its clock with NTP. Until then, it uses the majority's time.",
+    "BACKUP_FORKED": "The backups have forked: a copy of this cluster, or one that was restored or "
+    "rolled back, has written to the same backup_destination. Stop it or change its destination, "
+    "and delete its files. `coord backup list DESTINATION` shows both histories.",
 }
 
 

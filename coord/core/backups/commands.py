@@ -6,12 +6,19 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.records import dataclass
-from coord.core.backups.state import Backups, backups_in, backups_of, make_tables, put_backups
+from coord.core.backups.state import (
+    Backups,
+    Branches,
+    backups_in,
+    backups_of,
+    make_tables,
+    put_backups,
+)
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import BACKUPS_LEVEL
+from coord.core.base.levels import BACKUP_BRANCHES_LEVEL, BACKUPS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.base.table import Table
@@ -19,6 +26,7 @@ from coord.core.domain import CommandSpec, Domain
 from coord.core.state import State
 
 TAKES_BACKUPS: Final = (Need(Verb.READ, Thing.BACKUP),)
+MAX_BRANCHES: Final = 100  # the header of every scheduled file lists them
 _MAX_UNIX_MS: Final = 1 << 53
 
 
@@ -52,8 +60,8 @@ def _record(ctx: Context, table: Table[int, Backups], command: RecordBackup) -> 
     last = backups_in(table)
     created_unix_ms = min(command.created_unix_ms, ctx.wall_ms)
     if (command.revision, created_unix_ms) > (last.revision, last.created_unix_ms):
-        newest = Backups(
-            last.series, last.slot_unix_ms, command.revision, created_unix_ms, command.node_id
+        newest = last._replace(
+            revision=command.revision, created_unix_ms=created_unix_ms, node_id=command.node_id
         )
         put_backups(table, newest)
     return Done(ctx.revision)
@@ -76,7 +84,7 @@ class AdvanceBackupSchedule:
     slot_unix_ms: int
 
 
-def _never(command: AdvanceBackupSchedule) -> bool:
+def _never(command: object) -> bool:
     return False
 
 
@@ -101,10 +109,52 @@ ADVANCE_BACKUP_SCHEDULE: Final = CommandSpec(
 )
 
 
+@dataclass(slots=True)
+class SwitchBackupBranch:
+    """End the current branch at the index `previous_end`, and begin `branch` unless it is empty.
+    Only the leader of `term` submits it, and the first branch of a term stays. `is_forked` means
+    that the destination has another history, whose files must never pass for earlier ones."""
+
+    branch: str
+    term: int
+    previous_end: int
+    is_forked: bool
+
+
+def _validate_switch(command: SwitchBackupBranch, level: int) -> Rejected | None:
+    return validate_name("branch", command.branch, empty_allowed=True)
+
+
+def _switch(ctx: Context, table: Table[int, Backups], command: SwitchBackupBranch) -> Done:
+    last = backups_in(table)
+    current, term, floor, ended = last.branches
+    if command.term > term or (command.term == term and not current):
+        if current or not ended:  # the first to end is "", that of the files from before the level
+            ended = (*ended, (current, command.previous_end))
+        if command.branch:  # only then does the leader know `is_forked`
+            dropped, ended = ended[:-MAX_BRANCHES], ended[-MAX_BRANCHES:]
+            if dropped and not command.is_forked:
+                floor = dropped[-1][1]
+        branches = Branches(command.branch, command.term, floor, ended)
+        put_backups(table, last._replace(branches=branches))
+    return Done(ctx.revision)
+
+
+SWITCH_BACKUP_BRANCH: Final = CommandSpec(
+    SwitchBackupBranch,
+    _switch,
+    access=Access("backup branch", (Need(Verb.MANAGE, Thing.BACKUP),), audited=_never),
+    validate=_validate_switch,
+)
+
+
 def _check(state: State) -> None:
     backups = backups_of(state)
     invariant(state.level >= BACKUPS_LEVEL or backups == Backups(), "backups need their level")
     invariant(backups.revision <= state.revision, "a backup is not from the future")
+    has_level = state.level >= BACKUP_BRANCHES_LEVEL
+    invariant(has_level or backups.branches == Branches(), "branches need their level")
+    invariant(len(backups.branches.ended) <= MAX_BRANCHES + 1, "the branches are bounded")
 
 
 def _size(table: Table[int, Backups]) -> int:
@@ -114,7 +164,7 @@ def _size(table: Table[int, Backups]) -> int:
 BACKUPS: Final = Domain(
     "backups",
     tables=make_tables,
-    commands=(RECORD_BACKUP, ADVANCE_BACKUP_SCHEDULE),
+    commands=(RECORD_BACKUP, ADVANCE_BACKUP_SCHEDULE, SWITCH_BACKUP_BRANCH),
     check=_check,
     size=_size,
 )

@@ -11,26 +11,44 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.state import State
 
 _KEY: Final = 0
+_FIRST_BRANCH_FIELD: Final = 5
+
+
+class Branches(NamedTuple):
+    """The leaders that have written scheduled backups (`coord.storage.backup.ancestry`). `current`
+    is the ID that the leader of `term` drew, or empty. `ended` has the ID and the last index of
+    earlier ones, oldest first, and `floor` the last index of those that no longer fit."""
+
+    current: str = ""
+    term: int = 0
+    floor: int = 0
+    ended: tuple[tuple[str, int], ...] = ()
 
 
 class Backups(NamedTuple):
     """The table's only row. `series` is a random ID in the names of this cluster's scheduled
     backups, and `slot_unix_ms` is the scheduled time of the last one. The other fields describe the
-    newest backup, whether scheduled or not."""
+    newest backup, whether scheduled or not, except for `branches`."""
 
     series: str = ""
     slot_unix_ms: int = 0
     revision: int = 0
     created_unix_ms: int = 0
     node_id: str = ""
+    branches: Branches = Branches()
 
 
 def _encode(key: int, backups: Backups) -> Row:
-    return tuple(backups)
+    return (*backups[:-1], *(backups.branches if backups.branches != Branches() else ()))
 
 
 def _decode(row: GivenRow) -> tuple[int, Backups]:
-    return _KEY, Backups(*row)
+    backups, rest = Backups(*row[:_FIRST_BRANCH_FIELD]), row[_FIRST_BRANCH_FIELD:]
+    if rest:
+        current, term, floor, ended = rest
+        pairs = tuple([(branch, end) for branch, end in ended])
+        backups = backups._replace(branches=Branches(current, term, floor, pairs))
+    return _KEY, backups
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> Table[int, Backups]:

@@ -350,4 +350,6 @@ LOG_BACKUP_LEVEL: Final = 13
 VITALS_LEVEL: Final = 13
 """Nodes exchange vitals. An older build closes the connection on that message."""
 
-# Level 14 has no rules yet.
+# Level 14
+BACKUP_BRANCHES_LEVEL: Final = 14
+"""The cluster records which leaders wrote its backups, and their files name them."""

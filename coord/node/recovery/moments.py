@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
-from itertools import chain, dropwhile
+from itertools import dropwhile
 from typing import Final, NamedTuple
 
+from coord.node.recovery.forks import SeveralHistoriesError, selected_by
+from coord.storage.backup.ancestry import branch_of, series_of
 from coord.storage.backup.errors import BackupError
+from coord.storage.backup.histories import History, current_among, rivals_of
 from coord.storage.backup.listing import Listing
 from coord.storage.backup.manifest import Manifest
 from coord.storage.backup.periods import Period
 
 NO_LIMIT: Final = 1 << 64
-_RESTORED_REVISIONS: Final = 10**15  # a restore moves the revision to the time in microseconds
 
 
 def iso_time(unix_ms: int) -> str:
@@ -52,8 +53,8 @@ class Moment(NamedTuple):
 
 class Route(NamedTuple):
     """The way to a moment: the last `period` that begins before it, and the names of its `backups`
-    that precede the moment, newest first. `earlier` and `later` are the cluster's other periods.
-    `successor_ms` is the first moment of a cluster that ran after all of them, or 0."""
+    that precede the moment, newest first. `earlier` and `later` are its history's other periods.
+    `successor_ms` is the first moment of the cluster that succeeded it, or 0."""
 
     period: Period
     backups: list[str]
@@ -99,73 +100,86 @@ class Route(NamedTuple):
         )
 
 
-def find_route(listing: Listing, moment: Moment, source: str, first: str = "") -> Route:
-    """Return the route to a moment, optionally from the backup named `first`. `source` is for
-    messages. Raises BackupError."""
-    found = (_route_in(periods, moment, first) for periods in listing.periods.values())
-    routes = sorted(filter(None, found), key=lambda route: route.manifest.created_unix_ms)
+def find_route(listing: Listing, moment: Moment, source: str, chosen: str = "") -> Route:
+    """Return the route to a moment, optionally in the history of the file named `chosen`. `source`
+    is for messages. Raises BackupError."""
+    everything = listing.histories
+    histories = selected_by(chosen, everything) if chosen else everything
+    _check_readable(listing, histories, is_chosen=bool(chosen))
+
+    def several(choices: list[History], *, is_fork: bool) -> BackupError:
+        ordered = [one for one in everything if one in choices]
+        return SeveralHistoriesError(source, ordered, listing, is_fork=is_fork)
+
+    if chosen and len(histories) > 1:
+        raise several(histories, is_fork=True)
+    found = {one: _route_in(one, moment, chosen) for one in histories}
+    routes = {one: route for one, route in found.items() if route is not None}
     if not routes:
-        raise _nothing_before(listing, moment, source, first)
-    route, periods = routes[-1], list(chain.from_iterable(listing.periods.values()))
-    newer = [one.from_ms for one in periods if one.backups and one.from_ms > route.last.until_ms]
+        raise _nothing_before(histories, moment, listing.prefix + chosen if chosen else source)
+    history, *unordered = latest = current_among(list(routes))
+    # Among `routes`, a fork that a later restore has settled still matters.
+    rivals = [
+        rival for one in latest for among in (histories, latest) for rival in rivals_of(one, among)
+    ]
+    if rivals or unordered:
+        raise several(latest + rivals if rivals else list(routes), is_fork=bool(rivals))
+    route = routes[history]
+    newer = [one for one in histories if _is_newer(one, history, everything)]
     # Each cluster numbers its entries from the start, so an index may mean a newer one.
-    if not _succeeds(route, routes[:-1]) or (newer and moment.before_index != NO_LIMIT):
-        choices = [
-            f"--from {one.period.backups[one.backups[0]].path} (cluster {one.manifest.cluster_id}, "
-            f"revision {one.manifest.revision}, restorable until {iso_time(one.period.until_ms)})"
-            for one in routes
-        ]
-        raise BackupError(
-            f"{source} has the backups of several clusters; choose a cluster by passing one of "
-            f"its backups: {' or '.join(choices)}"
-        )
-    if (
-        moment == Moment()
-        and not route.later
-        and any(one.until_ms > route.period.until_ms and not one.backups for one in periods)
-    ):
+    if moment.before_index != NO_LIMIT and any(one.backups for one in newer):
+        raise several([history, *[one for one in newer if one.backups]], is_fork=False)
+    if moment == Moment() and not route.later and newer:
         raise route.unreachable(moment, "a later cluster's log is there, but not its backup")
-    return route._replace(successor_ms=min(newer, default=0))
+    starts = [period.from_ms for one in newer for period in one.periods if period.backups]
+    return route._replace(successor_ms=min(starts, default=0))
 
 
-def _route_in(periods: list[Period], moment: Moment, first: str) -> Route | None:
-    for at, period in reversed(list(enumerate(periods))):
-        names = [
-            name
-            for name, info in reversed(period.backups.items())
-            if moment.includes(info.manifest) and first in ("", name)
-        ]
-        if names:
+def _check_readable(listing: Listing, histories: list[History], *, is_chosen: bool) -> None:
+    """Raise BackupError if the store has failed to return a file that may hide a history."""
+    known = {(one.series, file.branch) for one in listing.histories for file in one.files}
+    unknown = [
+        listing.problems[listing.prefix + name]
+        for name in listing.unreadable
+        if branch_of(name) and (series_of(name), branch_of(name)) not in known and not is_chosen
+    ]
+    for error in (*[one.error for one in histories], *unknown):
+        if error:
+            raise BackupError(
+                f"{error}. Without that file, the latest history is unknown; try again, or pass "
+                "a backup to --from"
+            )
+
+
+def _is_newer(one: History, history: History, everything: list[History]) -> bool:
+    """Return whether a cluster ran after `history`. Only dates can say so of an unrelated one, but
+    they decide no more than whether a restore is refused."""
+    if one.series == history.series or one not in current_among([one, history]):
+        return False
+    if one.succeeds(history):
+        return True
+    is_later = one.periods[-1].until_ms > history.periods[-1].until_ms
+    return is_later and one in current_among(everything)
+
+
+def _route_in(history: History, moment: Moment, chosen: str) -> Route | None:
+    usable = [name for name, info in history.backups.items() if moment.includes(info.manifest)]
+    if chosen in usable:
+        del usable[usable.index(chosen) + 1 :]
+    for at, period in enumerate(periods := history.periods):
+        if usable and usable[-1] in period.backups:
+            names = [name for name in reversed(usable) if name in period.backups]
             return Route(period, names, periods[:at], periods[at + 1 :])
     return None
 
 
-def _succeeds(route: Route, others: Iterable[Route]) -> bool:
-    """Return whether a cluster was restored after the others had stopped. Being newer is not
-    enough: nodes that restart without their disks found an empty cluster of the same name."""
-    began_ms = next(one.from_ms for one in [*route.earlier, route.period] if one.backups)
-    return all(
-        route.manifest.revision >= _RESTORED_REVISIONS
-        and route.manifest.cluster_id == other.manifest.cluster_id
-        and began_ms > other.last.until_ms
-        for other in others
-    )
-
-
-def _nothing_before(listing: Listing, moment: Moment, source: str, first: str) -> BackupError:
-    manifests = [
-        info.manifest
-        for periods in listing.periods.values()
-        for period in periods
-        for name, info in period.backups.items()
-        if first in ("", name)
-    ]
-    if not manifests:
+def _nothing_before(histories: list[History], moment: Moment, source: str) -> BackupError:
+    oldest = next((info.manifest for one in histories for info in one.backups.values()), None)
+    if oldest is None:
         return BackupError(
             f"found no complete scheduled backup at {source}; pass the cluster's "
             "backup_destination to --from, or restore another backup with 'coord backup restore'"
         )
-    oldest = min(manifests, key=lambda one: one.created_unix_ms)
     return BackupError(
         f"cannot restore {moment}: the first moment that can be restored from {source} is "
         f"{iso_time(oldest.created_unix_ms)}, at revision {oldest.revision} and entry "

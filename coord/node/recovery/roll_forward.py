@@ -18,16 +18,16 @@ from coord.node.recovery.offline_backup import parts_of
 from coord.node.recovery.replay import Replay
 from coord.node.runtime.failed_entry import describe_failed_entry
 from coord.pb import backup_pb2 as pb
-from coord.storage.backup.destination import SUFFIX, Destination
+from coord.storage.backup.ancestry import series_of
+from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, DamagedBackupError
 from coord.storage.backup.format import BackupReader
-from coord.storage.backup.listing import list_destination
+from coord.storage.backup.listing import list_for_restore
 from coord.storage.backup.locations import Location, open_destination, split_file
 from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.storage.backup.pieces import LogEntry, Piece, read_piece
 from coord.storage.backup.saving import save
-from coord.storage.backup.series import series_of
 
 Progress = Callable[[int, str, int], None]
 """Takes the work that is done, a description of the current step, and the total work."""
@@ -42,15 +42,19 @@ async def roll_forward(
     warn: Callable[[str], None],
 ) -> tuple[BackupInfo, int]:
     """Write a backup whose `created_unix_ms` is the moment that was reached. Return it, and the
-    number of later entries. `source` is a destination, or the scheduled backup to start from.
+    number of later entries. `source` is a destination, or a file there that selects a history.
     Blocks the event loop for long stretches. Raises BackupError."""
-    folder, first = split_file(source) if source.endswith(SUFFIX) else (source, "")
+    is_file = source.endswith((SUFFIX, PIECE_SUFFIX))
+    folder, chosen = split_file(source) if is_file else (source, "")
     with closing(open_destination(folder)) as place, closing(open_destination(location)) as out:
-        listing = list_destination(place, series_of(first))
+        listing = list_for_restore(place, series_of(chosen), key)
         for path, problem in listing.problems.items():
             if series_of(path):
                 warn(problem)
-        route = find_route(listing, moment, source, first)
+        route = find_route(listing, moment, folder, chosen)
+        if chosen and len(listing.histories) > 1:
+            last = route.last.pieces[-1].name if route.last.pieces else max(route.last.backups)
+            warn(f"the backups in {folder} have forked; using the history that ends with {last}")
         route.check(moment)
         out.upload(route.backups[0]).abort()  # a wrong path must fail before the long part
         for name in route.backups:
@@ -198,7 +202,8 @@ class _RollForward:
             )
             raise self._route.unreachable(self._moment, cause, self._reached_ms)
         self._index = min(piece.last, self._before_index - 1)
-        self._reached_ms = max(self._base.created_unix_ms, piece.until_ms)
+        is_later = piece.last > self._base.applied_index  # then even if its date is not
+        self._reached_ms = max(0 if is_later else self._base.created_unix_ms, piece.until_ms)
         replay.flush()
 
     def _manifest(self, replay: Replay) -> pb.BackupManifest:

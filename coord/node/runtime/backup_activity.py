@@ -31,7 +31,8 @@ class Failure:
 @dataclass(slots=True)
 class BackupActivity:
     """`interval_ms` is 0 without a schedule, and `log_interval_ms` without continuous backup. Only
-    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise."""
+    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise. A leader
+    sets `is_forked` while the destination has another history of this cluster."""
 
     running: int = 0
     pace: Pace = field(default_factory=Pace)
@@ -41,6 +42,7 @@ class BackupActivity:
     log_failure: Failure = field(default_factory=Failure)
     restorable_from_ms: int = 0
     restorable_until_ms: int = 0
+    is_forked: bool = False
 
     @property
     def failure(self) -> Failure:
@@ -49,4 +51,5 @@ class BackupActivity:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        return ("BACKUP_FAILED",) if self.failure.error else ()
+        raised = {"BACKUP_FAILED": bool(self.failure.error), "BACKUP_FORKED": self.is_forked}
+        return tuple(alarm for alarm, is_raised in raised.items() if is_raised)

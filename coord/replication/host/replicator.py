@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
+from bisect import bisect_right
 from collections.abc import Callable
 from random import Random
 
@@ -30,7 +31,13 @@ from coord.replication.host.requests import Requests
 from coord.replication.host.responsive_clock import ResponsiveClock, seconds_passed
 from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
-from coord.replication.port import AppliedEntry, KeepsValues, ReplicaStatus, StateMachine
+from coord.replication.port import (
+    AppliedEntry,
+    KeepsValues,
+    NotLeaderError,
+    ReplicaStatus,
+    StateMachine,
+)
 from coord.replication.raft.health import StoreState
 from coord.replication.raft.history import HistoryLink
 from coord.replication.raft.levels import Levels
@@ -356,6 +363,15 @@ class PySyncObjReplicator:
             AppliedEntry(at, of_term, command[1:] if command.startswith(REGULAR) else None)
             for command, at, of_term in replica.log.batch_from(index + 1, max_bytes)[:count]
         ]
+
+    def end_of_term(self, term: int) -> int:
+        """See `KeepsLog.end_of_term`."""
+        replica = self._driver.replica
+        if replica is None:
+            raise NotLeaderError(None)
+        entries = replica.log
+        indexes = range(entries.last_index + 1)
+        return bisect_right(indexes, term, key=lambda at: entries.term_at(at) or 0) - 1
 
     def status(self) -> ReplicaStatus:
         """See `Replicator.status`."""

@@ -24,6 +24,7 @@ from typing import Final
 import zstandard
 
 from coord.common.records import dataclass
+from coord.storage.backup.ancestry import Ancestry, parse_ancestry
 from coord.storage.backup.encryption import BackupKey, BlockCipher
 from coord.storage.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.storage.backup.manifest import (
@@ -64,13 +65,18 @@ class Header:
     manifest: Manifest
     key_id: str
     raw: bytes
+    ancestry: Ancestry
 
 
 class BackupWriter:
     """Writes a backup through `write`. Add all chunks, then all values, then call `finish`."""
 
     def __init__(
-        self, write: Callable[[bytes], object], manifest: Manifest, key: BackupKey | None = None
+        self,
+        write: Callable[[bytes], object],
+        manifest: Manifest,
+        key: BackupKey | None = None,
+        ancestry: Ancestry | None = None,
     ) -> None:
         self.manifest = manifest
         self.size = 0
@@ -80,7 +86,9 @@ class BackupWriter:
         self._compressor = zstandard.ZstdCompressor(level=3)
         self._block = bytearray()
         self._chunks = self._values = 0
-        more = {"key_id": key.id, "salt": secrets.token_hex(32)} if key else {}
+        more: dict[str, object] = {"key_id": key.id, "salt": secrets.token_hex(32)} if key else {}
+        if ancestry is not None and ancestry != Ancestry():
+            more["ancestry"] = ancestry.to_object()
         text = to_json(manifest, **more)
         header = _HEADER.pack(_MAGIC, FORMAT, len(text)) + text
         self._cipher = BlockCipher(key, header) if key else None
@@ -278,7 +286,8 @@ def read_header(read: Read, name: str) -> Header:
         raise NewerBackupError(name, f"it has format {version}, and this build reads {FORMAT}")
     try:
         values = parse_object(raw[_HEADER.size :])
-        return Header(from_object(Manifest, values), str(values.get("key_id", "")), raw)
+        ancestry = parse_ancestry(values.get("ancestry", {}))
+        return Header(from_object(Manifest, values), str(values.get("key_id", "")), raw, ancestry)
     except ValueError as error:
         raise DamagedBackupError(name, f"its manifest is invalid: {error}") from None
 

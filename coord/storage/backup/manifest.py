@@ -75,7 +75,7 @@ class Summary:
 Described = TypeVar("Described", Manifest, Summary)
 
 
-def to_json(described: Manifest | Summary, **more: str) -> bytes:
+def to_json(described: Manifest | Summary, **more: object) -> bytes:
     return json.dumps({**asdict(described), **more}, separators=(",", ":")).encode()
 
 

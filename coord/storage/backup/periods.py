@@ -27,8 +27,10 @@ class Period:
     @property
     def until_ms(self) -> int:
         """The last moment."""
-        created = [info.manifest.created_unix_ms for info in self.backups.values()]
-        return max([*created, *[piece.until_ms for piece in self.pieces[-1:]]])
+        ends = [piece.until_ms for piece in self.pieces[-1:]]
+        # Earlier backups add nothing, and may have been dated by a wrong clock.
+        newest = [info.manifest for info in self.backups.values()][-1:]
+        return max(ends + [m.created_unix_ms for m in newest if m.applied_index >= self.last_index])
 
     @property
     def last_index(self) -> int:
@@ -38,26 +40,31 @@ class Period:
 
 
 def periods_of(backups: Mapping[str, BackupInfo], pieces: Sequence[Piece]) -> list[Period]:
-    """Return the periods of one series, oldest first. `pieces` must be sorted."""
-    periods: dict[tuple[str, int], Period] = {}  # by chain and first index
+    """Return the periods of one history in the order of its log. `backups` must be in that order,
+    and `pieces` must be sorted."""
+    periods: list[Period] = []
     run: list[Piece] = []
     for piece in pieces:
         if not run or piece.chain != run[-1].chain or piece.after > run[-1].last:
             run = [piece]
-            periods[piece.chain, piece.after] = Period(run)
+            periods.append(Period(run))
         elif (piece.last, piece.until_ms) > (run[-1].last, run[-1].until_ms):
             run.append(piece)
-    logged = dict(periods)
-    for name, info in sorted(backups.items()):
+    logged = list(periods)
+    for name, info in backups.items():
         index = info.manifest.applied_index
-        chain = max([chain for chain, _ in logged if chain <= name], default="")
-        within = (
-            period
-            for (own, after), period in logged.items()
-            if own == chain and after <= index <= period.pieces[-1].last
-        )
-        if (period := next(within, None)) is None:
-            is_in_gap = any(own == chain and after > index for own, after in logged)
-            period = periods.setdefault((chain if is_in_gap else name, index), Period())
+        within = [one for one in logged if one.pieces[0].after <= index <= one.last_index]
+        if within:  # several if one chain ends where the next begins
+            period = max(within, key=lambda one: _affinity(one.pieces[0], name))
+        else:
+            periods.append(period := Period())
         period.backups[name] = info
-    return [periods[start] for start in sorted(periods)]
+    return sorted(periods, key=_extent)
+
+
+def _affinity(first: Piece, backup: str) -> tuple[bool, bool, int]:
+    return first.chain == backup, first.chain <= backup, first.after
+
+
+def _extent(period: Period) -> tuple[int, int]:
+    return period.last_index, period.pieces[0].after if period.pieces else period.last_index

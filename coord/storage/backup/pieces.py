@@ -15,13 +15,21 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from coord.storage.backup.ancestry import BRANCH_DIGITS, Ancestry
 from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupExistsError, DamagedBackupError
 from coord.storage.backup.format import BackupReader, BackupWriter
 from coord.storage.backup.manifest import Manifest
 
-_NAME: Final = re.compile(r"(.+)\.(\d+)-(\d+)-(\d+)-(\d+)" + re.escape(PIECE_SUFFIX), re.ASCII)
+# The branch and the term share one number. Release 0.8.0 would skip a name with a fifth, and
+# restore an older state without saying so.
+_TERM_DIGITS: Final = 12
+_NAME: Final = re.compile(
+    rf"(.+)\.(\d+)-(\d+)-(?:(\d{{{BRANCH_DIGITS}}})(?=\d{{{_TERM_DIGITS}}}))?(\d+)-(\d+)"
+    + re.escape(PIECE_SUFFIX),
+    re.ASCII,
+)
 _INDEX_BYTES: Final = 8
 
 LogEntry = tuple[int, bytes]
@@ -31,24 +39,29 @@ LogEntry = tuple[int, bytes]
 class Piece(NamedTuple):
     """What the name of a piece says. `chain` is the name of the chain's first backup. The piece has
     the entries after the index `after` up to `last`, which is of `term`. No later entry had been
-    acknowledged at the Unix time `until_ms`."""
+    acknowledged at the Unix time `until_ms`. `branch` is that of the leader that wrote it."""
 
     chain: str
     after: int
     last: int
     term: int
     until_ms: int
+    branch: str = ""
 
     @property
     def name(self) -> str:
-        numbers = f"{self.after:012}-{self.last:012}-{self.term}-{self.until_ms}"
+        term = f"{self.branch}{self.term:0{_TERM_DIGITS}}" if self.branch else self.term
+        numbers = f"{self.after:012}-{self.last:012}-{term}-{self.until_ms}"
         return f"{self.chain.removesuffix(SUFFIX)}.{numbers}{PIECE_SUFFIX}"
 
 
 def pieces_among(names: Iterable[str]) -> list[Piece]:
     """Return the pieces among these file names, ordered by chain and index."""
     found = filter(None, map(_NAME.fullmatch, names))
-    return sorted(Piece(one[1] + SUFFIX, *map(int, one.groups()[1:])) for one in found)
+    return sorted(
+        Piece(one[1] + SUFFIX, int(one[2]), int(one[3]), int(one[5]), int(one[6]), one[4] or "")
+        for one in found
+    )
 
 
 def write_piece(
@@ -57,11 +70,12 @@ def write_piece(
     manifest: Manifest,
     entries: Iterable[LogEntry],
     key: BackupKey | None,
+    ancestry: Ancestry | None = None,
 ) -> None:
     """Store a piece. Blocks, and raises BackupError."""
     upload = destination.upload(piece.name)
     try:
-        writer = BackupWriter(upload.write, manifest, key)
+        writer = BackupWriter(upload.write, manifest, key, ancestry)
         for index, data in entries:
             writer.add_chunk(index.to_bytes(_INDEX_BYTES) + data)
         writer.finish(piece.name)

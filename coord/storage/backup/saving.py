@@ -12,6 +12,7 @@ from dataclasses import fields
 from typing import Final
 
 from coord.pb import backup_pb2 as pb
+from coord.storage.backup.ancestry import Ancestry
 from coord.storage.backup.destination import SUFFIX, Destination, Upload
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
@@ -33,13 +34,14 @@ async def save(
     key: BackupKey | None,
     *,
     name: str = "",
+    ancestry: Ancestry | None = None,
     before_commit: Callable[[], Awaitable[object]] | None = None,
     thread: Executor | None = None,
 ) -> BackupInfo:
     """Write a backup, by default under a unique name. Raises BackupError, or whatever `parts` and
     `before_commit` raise; the destination then has no new file. A given `thread` does the writing,
     and is then shut down."""
-    file = _File(destination, key, name)
+    file = _File(destination, key, name, ancestry)
     loop = asyncio.get_running_loop()
     # One thread, so that the cleanup follows any write that a cancellation left running.
     thread = thread or ThreadPoolExecutor(1, "coord-backup")
@@ -60,7 +62,10 @@ async def save(
 
 
 class _File:
-    def __init__(self, destination: Destination, key: BackupKey | None, name: str) -> None:
+    def __init__(
+        self, destination: Destination, key: BackupKey | None, name: str, ancestry: Ancestry | None
+    ) -> None:
+        self._ancestry = ancestry
         self._destination = destination
         self._key = key
         self._name = name
@@ -102,4 +107,4 @@ class _File:
             manifest.cluster_id, manifest.created_unix_ms, secrets.token_hex(4)
         )
         self._upload = self._destination.upload(self._name)
-        return BackupWriter(self._upload.write, manifest, self._key)
+        return BackupWriter(self._upload.write, manifest, self._key, self._ancestry)

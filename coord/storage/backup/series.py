@@ -1,53 +1,56 @@
 """The scheduled backups of one cluster in a destination. All methods block.
 
 A file belongs to the series only if its name has the series' random ID. So manual backups, other
-clusters and restored copies of this cluster can share the destination."""
+clusters and restored copies of this cluster can share the destination. A copy of the cluster's
+disks has the same series, so a file is only deleted if no other history includes it."""
 
 from __future__ import annotations
 
 import re
 from contextlib import suppress
-from typing import Final
 
+from coord.storage.backup.ancestry import Ancestry, Position, branch_of
 from coord.storage.backup.deleting import delete_each
-from coord.storage.backup.destination import Destination
+from coord.storage.backup.destination import SUFFIX, Destination
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError, DamagedBackupError
-from coord.storage.backup.format import BackupReader, read_header
+from coord.storage.backup.format import BackupReader
+from coord.storage.backup.listing import Headers, list_destination
 from coord.storage.backup.manifest import Manifest
 from coord.storage.backup.pieces import pieces_among
 from coord.storage.backup.saving import file_name
 
-_SERIES: Final = re.compile(r"\d{8}T\d{6}Z-scheduled-([0-9a-f]+)(\.[\d-]+)?\.\w+$")
-
-
-def series_of(name: str) -> str:
-    """Return the ID of the series to which a backup or a piece of its log belongs, or ""."""
-    found = _SERIES.search(name)
-    return found[1] if found else ""
-
 
 class Series:
-    """The files of a series. Methods raise BackupError, except for a file that cannot be
-    deleted: pruning continues, and `prune_error` says why the first one remains."""
+    """The files of a series, for the leader that has this `ancestry`. Methods raise BackupError,
+    except for a file that cannot be deleted: pruning continues, and `prune_error` says why the
+    first one remains."""
 
-    def __init__(self, destination: Destination, cluster_id: str, series_id: str) -> None:
+    def __init__(
+        self,
+        destination: Destination,
+        cluster_id: str,
+        series_id: str,
+        ancestry: Ancestry | None = None,
+        known: Headers | None = None,
+    ) -> None:
         self.prune_error = ""
+        self.ancestry = ancestry or Ancestry()
         self._destination = destination
         self._cluster_id = cluster_id
-        self._tag = f"scheduled-{series_id}"
-        before, _, after = self.name_of(0).rpartition("19700101T000000Z")
-        self._names = re.compile(re.escape(before) + r"\d{8}T\d{6}Z" + re.escape(after))
+        self._id = series_id
+        self._known = {} if known is None else known
+        before, _, after = self.name_of(0, "").removesuffix(SUFFIX).rpartition("19700101T000000Z")
+        self._names = re.compile(
+            rf"{re.escape(before)}\d{{8}}T\d{{6}}Z{re.escape(after)}(\.\d+)?{re.escape(SUFFIX)}"
+        )
         self._with_history: set[str] = set()  # among the files that were read back
 
-    def name_of(self, slot_unix_ms: int) -> str:
-        """Return the name of a slot's backup, which is the same whichever node takes it."""
-        return file_name(self._cluster_id, slot_unix_ms, self._tag)
-
-    def names(self) -> list[str]:
-        """Return the files of this series, oldest first."""
-        files = self._destination.files()
-        return sorted(file.name for file in files if self._names.fullmatch(file.name))
+    def name_of(self, slot_unix_ms: int, branch: str | None = None) -> str:
+        """Return the name of a slot's backup in a branch, by default this leader's."""
+        branch = self.ancestry.branch if branch is None else branch
+        tag = f"scheduled-{self._id}.{branch}".removesuffix(".")
+        return file_name(self._cluster_id, slot_unix_ms, tag)
 
     def read_back(self, name: str, key: BackupKey | None) -> Manifest:
         """Check all checksums of a stored file and return its manifest. Deletes a damaged file, so
@@ -65,9 +68,11 @@ class Series:
         return reader.manifest
 
     def discard_unfinished(self, up_to: str) -> None:
-        """Remove what crashed nodes left of this slot and earlier ones."""
+        """Remove what crashed nodes left of earlier slots, and what this leader left of this one.
+        If this cluster is a copy, an earlier branch may be writing this slot right now."""
+        own_slot = up_to.removesuffix(f".{self.ancestry.branch}{SUFFIX}")
         self._destination.discard_unfinished(
-            lambda name: self._names.fullmatch(name) is not None and name <= up_to
+            lambda name: self._is_ours(name) and (name == up_to or name < own_slot)
         )
 
     def prune(
@@ -76,32 +81,65 @@ class Series:
         """Keep the file `good`, which was read back, and the newest `keep` - 1 before it. Delete
         the older ones and return their names. If `history` is wanted but `good` lacks it, the
         newest of these that has a run history stays too."""
-        older = [name for name in self.names() if name < good]
-        pruned = older[: max(0, len(older) - (keep - 1))]
+        own, shared, broken = self._files()
+        backups = [one.name for one in own if one.name.endswith(SUFFIX)]
+        readable = backups[: backups.index(good)] if good in backups else []
+        older = [name for name in broken if name < good and not _is_piece(name)] + readable
+        cut = max(0, len(older) - (keep - 1))
+        # Only its date says where an unreadable file belongs.
+        oldest_kept = min([good, *older[cut:]])
+        pruned = [
+            name
+            for name in older[:cut]
+            if name not in shared and (name not in broken or (not shared and name < oldest_kept))
+        ]
         if history and good not in self._with_history:
             pruned = self._except_last_history(pruned, key)
         return self._delete(pruned)
 
     def prune_log(self, good: str, keep: int) -> None:
         """Delete the pieces that precede the backups which `prune` has kept."""
-        names = sorted(file.name for file in self._destination.files())
-        pieces = [one for one in pieces_among(names) if self._names.fullmatch(one.chain)]
-        kept = [name for name in names if self._names.fullmatch(name) and name <= good][-keep:]
-        if not pieces or not kept:
+        own, shared, broken = self._files()
+        backups = [one for one in own if one.name.endswith(SUFFIX)]
+        names = [one.name for one in backups]
+        if good not in names:
             return
-        with self._destination.reading(kept[0]) as read:
-            index = read_header(read, self._destination.path(kept[0])).manifest.applied_index
-        chain = max([one.chain for one in pieces if one.chain <= kept[0]], default="")
+        index = backups[: names.index(good) + 1][-keep:][0].last
 
         def is_obsolete(name: str) -> bool:
-            return any(
-                self._names.fullmatch(one.chain) and (one.chain, one.last) < (chain, index)
+            return name not in shared and any(
+                self._names.fullmatch(one.chain)
+                and one.last < index
+                and self.ancestry.includes(Position(one.last, one.branch, name))
                 for one in pieces_among([name])
             )
 
-        self._delete([name for name in names if is_obsolete(name)])
+        names = [name for name in (*[one.name for one in own], *broken) if is_obsolete(name)]
+        self._delete(names)
         with suppress(BackupError):  # the credentials may lack this permission
             self._destination.discard_unfinished(is_obsolete)
+
+    def _files(self) -> tuple[list[Position], set[str], list[str]]:
+        """Return the files of this leader's history in order, the names of all files of the other
+        histories, and the names of this leader's files that cannot be read."""
+        listing = list_destination(self._destination, self._id, self._known)
+        stored = listing.series.get(self._id)
+        own = [
+            one
+            for one in (stored.positions() if stored else ())
+            if self.ancestry.includes(one)
+            if self._names.fullmatch(one.name) or _is_piece(one.name)
+        ]
+        others = [one for one in listing.histories if not self.ancestry.includes(one.tip)]
+        shared = {file.name for one in others for file in one.files}
+        if any(one.error for one in others):  # what it needs is unknown
+            shared.update(one.name for one in own if one.branch != self.ancestry.branch)
+        broken = sorted([*listing.damaged, *listing.unreadable])
+        return own, shared, [name for name in broken if self._is_ours(name) or _is_piece(name)]
+
+    def _is_ours(self, backup: str) -> bool:
+        branches = (self.ancestry.branch, *self.ancestry.ended)
+        return self._names.fullmatch(backup) is not None and branch_of(backup) in branches
 
     def _delete(self, names: list[str]) -> list[str]:
         deleted, error = delete_each(self._destination.delete, names)
@@ -119,3 +157,7 @@ class Series:
                 rest.remove(name)
                 break
         return rest
+
+
+def _is_piece(name: str) -> bool:
+    return not name.endswith(SUFFIX)

@@ -150,6 +150,7 @@ def test_numbers_are_for_ever() -> None:
         "EVICT_RUNS": 232,
         "RECORD_BACKUP": 205,
         "ADVANCE_BACKUP_SCHEDULE": 206,
+        "SWITCH_BACKUP_BRANCH": 207,
         "CONFIGURE_HISTORY": 270,
         "SET_QUEUE_HISTORY": 271,
         "ERASE_RUNS": 272,

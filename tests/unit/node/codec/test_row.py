@@ -24,6 +24,7 @@ def test_commands_that_only_nodes_create_have_no_method() -> None:
     names = {row.kind.name for row in ROWS.values() if not row.path}
     assert names == {
         "ADVANCE_BACKUP_SCHEDULE",
+        "SWITCH_BACKUP_BRANCH",
         "SUBTRACT_COSTS",
         "BOOTSTRAP",
         "CANCEL_LOCK_WAIT",

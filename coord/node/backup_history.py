@@ -1,0 +1,244 @@
+"""A leader's own history in the backup destination, and the forks from it.
+
+The leader commits a branch ID before it writes its first file (`coord.storage.backup.ancestry`).
+The replicated state then says which files lead to this cluster, and which a copy has written."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+import structlog
+from google.protobuf.message import Message
+
+from coord.common.records import dataclass
+from coord.core.backups.state import backups_of
+from coord.core.base.levels import BACKUP_BRANCHES_LEVEL
+from coord.core.cluster.hold import revision_after_restore
+from coord.node.codec.backups import BackupKind
+from coord.node.codec.commands import decode
+from coord.node.rpc.services.context import Backend, accepted
+from coord.node.runtime.errors import CallError
+from coord.pb import backup_pb2 as pb
+from coord.replication.port import KeepsLog, NotLeaderError, ReplicationError
+from coord.storage.backup.ancestry import Ancestry, Position, new_branch, series_of
+from coord.storage.backup.destination import SUFFIX, Destination
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.histories import History, SeriesFiles, current_among, record_of
+from coord.storage.backup.listing import Headers, Listing, list_destination
+from coord.storage.backup.store import BackupStore
+
+_RETRY_S: Final = 1.0
+_IDLE_S: Final = 3_600.0
+# Between two listings. It grows with their length: five minutes for a day of 10-second pieces.
+_WATCH_S: Final = 15.0
+_WATCH_S_PER_FILE: Final = 0.03
+
+log = structlog.get_logger("coord.backup")
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """What the leader of `term` found in the destination.
+
+    Attributes:
+        own: The files that lead to this cluster's state.
+        shared: The names of the files in the other histories of the series.
+        taken: The names of all backups of the series, whether readable or not.
+        ancestry: For the header of the next backup.
+    """
+
+    term: int
+    own: History
+    shared: set[str]
+    taken: set[str]
+    ancestry: Ancestry
+
+
+class BackupHistory:
+    """`needs_backup` is set while the destination does not show that this cluster has continued
+    alongside another one. A restore would then choose the other."""
+
+    def __init__(self, backend: Backend, store: BackupStore) -> None:
+        self.needs_backup = False
+        self.headers: Headers = {}
+        self._backend = backend
+        self._store = store
+        self._opened: dict[int, Ancestry] = {}  # by term, only the last one
+        self._watch_at = 0.0
+
+    def ancestry(self, term: int) -> Ancestry | None:
+        """Return the ancestry of the files that this node writes for its leadership in a term, or
+        None until a survey has begun its branch."""
+        if self._backend.state.level < BACKUP_BRANCHES_LEVEL:
+            return Ancestry()
+        return self._opened.get(term)
+
+    def reset(self) -> None:
+        """Drop what only a leader knows."""
+        self._backend.backups.is_forked = self.needs_backup = False
+        self._watch_at = 0.0
+
+    def backup_stored(self) -> None:
+        self.needs_backup, self._watch_at = False, 0.0
+
+    async def watch(self) -> None:
+        """Look for forks if that is due. The backups themselves report the faults of the store."""
+        now = asyncio.get_running_loop().time()
+        if now >= self._watch_at and backups_of(self._backend.state).series:
+            self._watch_at = now + _WATCH_S
+            try:
+                await self.survey(to_write=False)
+            except (BackupError, CallError, ReplicationError) as error:
+                log.debug("backup.watch_failed", why=str(error))
+            except Exception:  # the schedule must outlive a bug in a library
+                log.exception("backup.crashed")
+
+    async def survey(self, *, to_write: bool = True) -> Survey:
+        """List the destination, and report a fork. With `to_write`, also begin this leader's
+        branch. Raises BackupError, CallError and ReplicationError."""
+        backend, term = self._backend, self._backend.leadership.term
+        listing = await self._store.run(self._list)
+        await end_previous_branch(backend)
+        await _confirm(backend, term)  # so no file in the listing is from a later leader
+        series, applied = backups_of(backend.state).series, _applied_index(backend)
+        ancestry = self._ancestry_in_state(term, applied)
+
+        def is_own(file: Position) -> bool:
+            return ancestry.includes(file) and file.last <= applied
+
+        stored = listing.series.get(series) or SeriesFiles(series, {}, {}, [])
+        own = await self._store.in_thread(
+            lambda: stored.history(list(filter(is_own, stored.positions())), None)
+        )
+        others = [one for one in listing.histories if one.series == series and not is_own(one.tip)]
+        shared = {file.name for one in others for file in one.files}
+        self._report(listing, own, others, shared)
+        files = sum(len(one.files) for one in listing.histories)
+        self._watch_at = asyncio.get_running_loop().time() + _WATCH_S + files * _WATCH_S_PER_FILE
+        if to_write and ancestry.branch:
+            if backups_of(backend.state).branches.current != ancestry.branch:
+                await _switch(backend, term, ancestry.branch, is_forked=bool(others))
+            await _confirm(backend, term)
+            # The other kind of backup may have begun the branch first.
+            ancestry = self._ancestry_in_state(term, applied)
+            self._opened = {term: ancestry}
+        broken = [one for one in (*listing.damaged, *listing.unreadable) if one.endswith(SUFFIX)]
+        taken = {*stored.backups, *[name for name in broken if series_of(name) == series]}
+        replaces = self._replaces(listing, own, is_first=not taken)
+        return Survey(term, own, shared, taken, replace(ancestry, replaces=replaces))
+
+    def _list(self, place: Destination) -> Listing:
+        try:
+            return list_destination(place, known=self.headers)
+        except BackupError as error:
+            # The first upload creates the directory, or says what is wrong with the path.
+            if isinstance(error.__cause__, FileNotFoundError | NotADirectoryError):
+                return Listing()
+            raise
+
+    def _ancestry_in_state(self, term: int, applied: int) -> Ancestry:
+        """Return this leader's ancestry, with a new branch ID if it has none yet."""
+        state = self._backend.state
+        if state.level < BACKUP_BRANCHES_LEVEL:
+            return Ancestry()
+        branches = backups_of(state).branches
+        branch = branches.current if branches.term == term else ""
+        ended = dict(branches.ended) or {"": applied}
+        return Ancestry(branch or new_branch(), ended, branches.floor)
+
+    def _report(
+        self, listing: Listing, own: History, others: list[History], shared: set[str]
+    ) -> None:
+        kin = [one for one in listing.histories if one.series == own.series and one.backups]
+        other_series = [one for one in listing.histories if one.series != own.series]
+        current = current_among(listing.histories)
+        rivals = [one for one in others if one in current] + [
+            one
+            for one in other_series
+            if one in current and one.backups and any(map(one.is_related, kin))
+        ]
+        is_replaced = any(
+            rival.succeeds(one) for rival in rivals for one in kin if one not in others
+        )
+        has_branches = self._backend.state.level >= BACKUP_BRANCHES_LEVEL
+        self.needs_backup = is_replaced or (
+            has_branches and bool(others) and shared.issuperset(own.backups)
+        )
+        activity = self._backend.backups
+        if rivals and not activity.is_forked:
+            log.warning("backup.forked", other_files=[one.tip.name for one in rivals])
+        activity.is_forked = bool(rivals)
+
+    def _replaces(self, listing: Listing, own: History, *, is_first: bool) -> dict[str, int] | None:
+        """A restored cluster succeeds what it finds at its first backup in a destination. Its later
+        backups repeat that record."""
+        backend = self._backend
+        if not revision_after_restore(backend.state.settings):
+            return None
+        if own.replaces is not None:
+            return dict(own.replaces)
+        others = [one for one in listing.histories if one.series != own.series]
+        if is_first:
+            unreadable = [name for name in listing.unreadable if series_of(name) != own.series]
+            replaced = [one for one in others if one.cluster_id in ("", backend.cluster_id)]
+            return record_of(replaced, unreadable)
+        kin = [one for one in listing.histories if one.series == own.series]
+        if any(one.backups for one in kin) and not listing.unreadable:  # release 0.8.0 began it
+            return record_of([other for other in others if any(one.succeeds(other) for one in kin)])
+        return None
+
+
+async def end_branches(backend: Backend) -> None:
+    """Run `end_previous_branch` after each election, until cancelled. A node without backup
+    settings does this too, because its log may not show the end once it has them."""
+    while True:
+        pause_s, term = _IDLE_S, backend.leadership.term
+        if backend.leadership.is_ready_leader:
+            try:
+                await end_previous_branch(backend)
+            except (CallError, ReplicationError):
+                pause_s = _RETRY_S
+            if term != backend.leadership.term:
+                continue
+        await backend.leadership.wait_for_change(pause_s)
+
+
+async def end_previous_branch(backend: Backend) -> None:
+    """Record where an earlier leader's branch ended. Raises CallError and ReplicationError."""
+    branches, term = backups_of(backend.state).branches, backend.leadership.term
+    if branches.current and branches.term < term:
+        await _switch(backend, term, "", is_forked=False)
+
+
+async def submit(backend: Backend, kind: BackupKind, request: Message) -> None:
+    """Commit a command about backups. Raises CallError and ReplicationError."""
+    if not backend.leadership.is_leader:
+        raise NotLeaderError(backend.leadership.leader_id)
+    raw = request.SerializeToString()
+    accepted(await backend.proposer.submit(kind, raw, decode(kind, raw)))
+
+
+async def _switch(backend: Backend, term: int, branch: str, *, is_forked: bool) -> None:
+    await _confirm(backend, term)
+    previous, raft_log = backups_of(backend.state).branches, backend.replicator
+    # Not the current index: a copy's own entries already follow the last one of that leader.
+    if previous.current and isinstance(raft_log, KeepsLog):
+        end = raft_log.end_of_term(previous.term)
+    else:
+        end = _applied_index(backend)
+    request = pb.SwitchBackupBranchRequest(
+        branch=branch, term=term, previous_end=end, is_forked=is_forked
+    )
+    await submit(backend, BackupKind.SWITCH_BACKUP_BRANCH, request)
+
+
+async def _confirm(backend: Backend, term: int) -> None:
+    await backend.replicator.read_barrier()
+    if backend.replicator.status().term != term:
+        raise NotLeaderError(backend.leadership.leader_id)
+
+
+def _applied_index(backend: Backend) -> int:
+    return backend.replicator.status().applied_index
