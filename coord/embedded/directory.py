@@ -26,7 +26,9 @@ KEEP_INSIDE: Final = (
     f" file {OUTSIDE}"
 )
 
-_HARMLESS: Final = frozenset({"lost+found", ".DS_Store", ".gitignore", ".gitkeep", OUTSIDE})
+_HARMLESS: Final = frozenset(
+    {"lost+found", ".snapshot", ".zfs", ".DS_Store", ".gitignore", ".gitkeep", OUTSIDE}
+)
 
 
 class StoreError(OSError):

@@ -17,6 +17,9 @@ from coord.storage.wal import FileSystem, OsFileSystem
 from coord.storage.wal.datadir import RESTORING_NAME
 
 _IGNORED: Final = frozenset({"LOCK", "lost+found"})
+# File servers add entries that cannot be moved, such as .snapshot, #recycle and @eaDir. No name of
+# a node's file begins with one of these characters.
+_FILE_SERVER_PREFIXES: Final = (".", "#", "@", "~")
 _NAMES_SHOWN: Final = 3
 
 
@@ -54,6 +57,7 @@ def require_empty(path: Path) -> None:
     if not path.is_dir():
         raise RecoveryError(f"{path} is not a directory; correct data_dir")
     names = {entry.name for entry in path.iterdir()} - _IGNORED
+    names = {name for name in names if not name.startswith(_FILE_SERVER_PREFIXES)}
     if RESTORING_NAME in names:
         names -= {RESTORING_NAME, *(entry.name for entry in node_files(path))}
     if names:

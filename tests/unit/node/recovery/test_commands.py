@@ -91,6 +91,15 @@ def test_restore_explains_the_hold_and_never_overwrites(world: World) -> None:
     assert files_in(world.data) == before
 
 
+def test_restore_ignores_what_a_file_server_adds(world: World) -> None:
+    for name in (".snapshot", "#recycle"):
+        (world.data / name).mkdir(parents=True)
+        (world.data / name / "IDENTITY").write_text("of last night")
+    restore_file(world.backup(), None, world.target)
+    world.assert_restored()
+    assert (world.data / ".snapshot" / "IDENTITY").read_text() == "of last night"
+
+
 @pytest.mark.parametrize(("level", "file", "form"), [(9, "values.db", 1), (10, "*.values", 2)])
 def test_restore_stores_values_as_the_builds_of_its_level_read_them(
     world: World, level: int, file: str, form: int
