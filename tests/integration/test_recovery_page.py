@@ -73,12 +73,11 @@ class Operator(Shell):
 
 
 @pytest.fixture
-async def operator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Operator]:
+async def operator(tmp_path: Path) -> AsyncIterator[Operator]:
     """A cluster that was backed up and then stopped, while a worker held its task. The backup is
     encrypted with a key that no configuration names, and n3 has a `data_dir`."""
     create_key(key := tmp_path / "backup.key")
-    (variable,) = re.findall(r"`export (\w+)=\S+backup.key`", Page("operations/recovery.md").text)
-    monkeypatch.setenv(variable, str(key))
+    (variable,) = re.findall(r"`(\w+)=\S+backup.key`", Page("operations/recovery.md").text)
     async with DiskNodes(tmp_path, 3) as nodes:
         with nodes.file("n3").open("a") as file:
             file.write(f'data_dir = "{tmp_path}/other disk/"\n')
@@ -88,7 +87,7 @@ async def operator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIter
             await client.tasks.submit("q", PAYLOAD)
             (task,) = await client.tasks.claim(["q"], lease_ttl_ms=600_000)
             backup = await client.backups.create(tmp_path / "backups", key_file=key)
-            made.variables["FILE"] = backup.path
+            made.variables |= {"FILE": backup.path, variable: str(key)}
         first = nodes.nodes["n1"].server.state_machine
         await eventually(lambda: first.state.revision >= task.fencing_token)
         await nodes.stop()
@@ -97,6 +96,7 @@ async def operator(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIter
 
 async def test_restore_a_backup(operator: Operator, tmp_path: Path) -> None:
     nodes = operator.nodes
+    assert "COORD_BACKUP_KEY_FILE" not in operator.variables, "it overrides the nodes' own key"
     assert "ok:" in await operator.on("n1", VERIFY)
     for node_id in nodes.ids:
         assert "starts on hold" in await operator.on(node_id, RESTORE)
