@@ -378,6 +378,10 @@ def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:
             history_copy=one.history_copy,
             recent_writes=one.commits.writes if one.HasField("commits") else None,
             commit_delay_p90_us=one.commits.delay_p90_us,
+            backup_destination=one.backup.destination if one.HasField("backup") else None,
+            backup_key_id=one.backup.key_id,
+            backup_key_error=one.backup.key_error,
+            backup_log_interval_ms=one.backup.log_interval_ms,
         )
         for one in reply.nodes
     ]

@@ -131,7 +131,11 @@ class NodeDiagnosis:
     the completed scans for damage and the damaged copies found since the node started.
     `history_copy` says why other members may have runs that its history still lacks.
     `recent_writes` counts the writes that it has committed as the leader in the last five minutes,
-    and `commit_delay_p90_us` is their commit delay. The count is None before release 0.6.0."""
+    and `commit_delay_p90_us` is their commit delay. The count is None before release 0.6.0.
+
+    The `backup_` fields are the settings that it would use as the leader. `backup_destination` is
+    None if its release does not report them. `backup_key_id` is the public ID of its key, and
+    `backup_key_error` says why it cannot read one."""
 
     id: str
     disk_free_bytes: int
@@ -149,6 +153,10 @@ class NodeDiagnosis:
     history_copy: str = ""
     recent_writes: int | None = None
     commit_delay_p90_us: int = 0
+    backup_destination: str | None = None
+    backup_key_id: str = ""
+    backup_key_error: str = ""
+    backup_log_interval_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from google.protobuf.message import Message
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
+from coord.node.backup_encryption import EncryptedBackups
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
 from coord.node.codec.backups import BackupKind
@@ -75,6 +76,7 @@ class BackupSchedule:
         self._backend = backend
         self._wall_ms = wall_ms
         self._log = structlog.get_logger("coord.backup")
+        self._encrypted = EncryptedBackups()
         self._failures = 0
         self._retry_at = 0.0
         self._done_at_failure = 0  # the last completed slot when this node last failed
@@ -91,6 +93,8 @@ class BackupSchedule:
         state, loop = self._backend.state, asyncio.get_running_loop()
         if backups_of(state).slot_unix_ms != self._done_at_failure:
             self._clear()  # some leader has completed a backup since
+        if backups_of(state).slot_unix_ms != self._backend.backups.unencrypted_slot_ms:
+            self._backend.backups.unencrypted_slot_ms = 0
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
         elif state.level < BACKUPS_LEVEL:
@@ -149,6 +153,11 @@ class BackupSchedule:
                 f"node {backend.node_id}, or set backup_history = false"
             )
         manifest = await in_thread(lambda: series.read_back(name, key))
+        # The alarm outlasts the encrypted backups, which pruning will delete.
+        lost_encryption = key is None and (
+            backend.backups.unencrypted_slot_ms
+            or await in_thread(lambda: self._encrypted.are_among(place, series.names))
+        )
         record = pb.RecordBackupRequest(
             revision=manifest.revision,
             created_unix_ms=manifest.created_unix_ms,
@@ -158,6 +167,7 @@ class BackupSchedule:
         await self._advance(series_id, slot)
         self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
         self._stored(slot)
+        backend.backups.unencrypted_slot_ms = slot if lost_encryption else 0
         keep = config.backup_keep
         for pruned in await in_thread(lambda: series.prune(name, keep, key, history=history)):
             self._log.info("backup.pruned", path=place.path(pruned))

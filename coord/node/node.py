@@ -16,7 +16,7 @@ from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL, STANDARD_CERTIFICATES_LEVEL
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
-from coord.node.backup_settings import check_backup_settings, store_of
+from coord.node.backup_settings import check_backup_settings, describe_backup_settings, store_of
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
@@ -258,7 +258,11 @@ class Node:
             election_timeout_ms=config.election_timeout_ms,
             debug=config.log_level == "debug",
             inspect=MachineInspector(
-                folder, config.election_timeout_ms, self._machine.fs, self.security
+                folder,
+                config.election_timeout_ms,
+                self._machine.fs,
+                self.security,
+                lambda: describe_backup_settings(config),
             ),
             certificates=self.security,
             security=self.security,

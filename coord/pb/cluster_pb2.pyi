@@ -214,8 +214,20 @@ class CommitDiagnosis(_message.Message):
     delay_p90_us: int
     def __init__(self, writes: _Optional[int] = ..., delay_p90_us: _Optional[int] = ...) -> None: ...
 
+class BackupDiagnosis(_message.Message):
+    __slots__ = ("destination", "key_id", "key_error", "log_interval_ms")
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    KEY_ERROR_FIELD_NUMBER: _ClassVar[int]
+    LOG_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    destination: str
+    key_id: str
+    key_error: str
+    log_interval_ms: int
+    def __init__(self, destination: _Optional[str] = ..., key_id: _Optional[str] = ..., key_error: _Optional[str] = ..., log_interval_ms: _Optional[int] = ...) -> None: ...
+
 class NodeDiagnosis(_message.Message):
-    __slots__ = ("id", "disk", "memory_bytes", "clock_offset_ms", "round_trip_us", "election_timeout_ms", "certificate_begins_unix_ms", "ca_expires_unix_ms", "value_scans", "damaged_values", "history_copy", "commits")
+    __slots__ = ("id", "disk", "memory_bytes", "clock_offset_ms", "round_trip_us", "election_timeout_ms", "certificate_begins_unix_ms", "ca_expires_unix_ms", "value_scans", "damaged_values", "history_copy", "commits", "backup")
     ID_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -228,6 +240,7 @@ class NodeDiagnosis(_message.Message):
     DAMAGED_VALUES_FIELD_NUMBER: _ClassVar[int]
     HISTORY_COPY_FIELD_NUMBER: _ClassVar[int]
     COMMITS_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_FIELD_NUMBER: _ClassVar[int]
     id: str
     disk: DiskDiagnosis
     memory_bytes: int
@@ -240,7 +253,8 @@ class NodeDiagnosis(_message.Message):
     damaged_values: int
     history_copy: str
     commits: CommitDiagnosis
-    def __init__(self, id: _Optional[str] = ..., disk: _Optional[_Union[DiskDiagnosis, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., round_trip_us: _Optional[int] = ..., election_timeout_ms: _Optional[int] = ..., certificate_begins_unix_ms: _Optional[int] = ..., ca_expires_unix_ms: _Optional[int] = ..., value_scans: _Optional[int] = ..., damaged_values: _Optional[int] = ..., history_copy: _Optional[str] = ..., commits: _Optional[_Union[CommitDiagnosis, _Mapping]] = ...) -> None: ...
+    backup: BackupDiagnosis
+    def __init__(self, id: _Optional[str] = ..., disk: _Optional[_Union[DiskDiagnosis, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., round_trip_us: _Optional[int] = ..., election_timeout_ms: _Optional[int] = ..., certificate_begins_unix_ms: _Optional[int] = ..., ca_expires_unix_ms: _Optional[int] = ..., value_scans: _Optional[int] = ..., damaged_values: _Optional[int] = ..., history_copy: _Optional[str] = ..., commits: _Optional[_Union[CommitDiagnosis, _Mapping]] = ..., backup: _Optional[_Union[BackupDiagnosis, _Mapping]] = ...) -> None: ...
 
 class DiagnoseResponse(_message.Message):
     __slots__ = ("nodes",)

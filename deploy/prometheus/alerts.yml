@@ -126,7 +126,7 @@ groups:
   - name: coord-storage
     rules:
       - alert: CoordNodeAlarm
-        expr: coord_alarm{alarm!~"BACKUP_FAILED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
+        expr: coord_alarm{alarm!~"BACKUP_FAILED|BACKUP_UNENCRYPTED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -183,6 +183,14 @@ groups:
         annotations:
           summary: "Scheduled backups are failing."
           runbook: docs/operations/alerts.md#coordbackupfailing
+
+      # The alarm ends with the next encrypted backup, but the unencrypted file remains.
+      - alert: CoordBackupUnencrypted
+        expr: max by (job) (max_over_time(coord_alarm{alarm="BACKUP_UNENCRYPTED"}[1h])) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "An unencrypted backup was stored after encrypted ones."
+          runbook: docs/operations/alerts.md#coordbackupunencrypted
 
       - alert: CoordBackupOverdue
         expr: |

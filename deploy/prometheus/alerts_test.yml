@@ -206,6 +206,26 @@ tests:
         eval_time: 18m
         exp_samples: [{labels: '{alertname="CoordBackupFailing"}', value: 1}]
 
+  - name: CoordBackupUnencrypted fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="BACKUP_UNENCRYPTED"}', values: 0x80}
+      # n3 leads for a few minutes, and is then shut down.
+      - {series: 'coord_alarm{job="c", instance="n3", alarm="BACKUP_UNENCRYPTED"}', values: 0x4 1x5 stale}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="CoordBackupUnencrypted"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: '{alertname="CoordBackupUnencrypted"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples: []
+
   - name: CoordBackupOverdue fires
     interval: 1m
     input_series:

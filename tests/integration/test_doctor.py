@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import shutil
 import threading
 import time
 from pathlib import Path
@@ -17,7 +18,9 @@ from coord.node import diagnosis
 from coord.node.diagnosis import PROBE_FILE, MachineInspector, measure_disk
 from coord.node.node import Hardware, Node
 from coord.security.credentials import Credentials, save_credentials
+from coord.storage.backup.encryption import create_key
 from coord.storage.wal.filesystem import AppendFile, OsFileSystem
+from tests.support.disk_nodes import DiskNodes
 from tests.support.doctor import findings_of, has
 from tests.support.pages import Shell
 from tests.support.secure_nodes import SecureCluster
@@ -93,6 +96,35 @@ async def test_doctor_finds_the_faulty_node_and_works_while_the_cluster_fails(
         assert has(found, "skipped quotas : queue quotas not checked: the cluster has no leader")
     finally:
         await cluster.stop_all()
+
+
+@pytest.mark.slow
+async def test_doctor_compares_the_backup_settings_without_showing_a_key(tmp_path: Path) -> None:
+    keys = {one: create_key(tmp_path / one) for one in ("usual", "other")}
+    async with DiskNodes(tmp_path, 3, backup_destination=f"{tmp_path}/b") as nodes:
+        for node_id in ("n1", "n2"):
+            shutil.copy(tmp_path / "usual", tmp_path / node_id / "key")
+            with nodes.file(node_id).open("a") as file:
+                file.write('backup_key_file = "key"\n')
+        await nodes.serving()
+
+        async def reported(count: int) -> str:
+            """Wait until every node has answered in time, and return the warnings."""
+
+            async with asyncio.timeout(60):
+                while True:
+                    found = await findings_of(nodes.endpoints()[0])
+                    assert not any(key.secret.hex() in str(found) for key in keys.values())
+                    warnings = [one for one in found if "warning backup-settings" in one]
+                    if len(warnings) == count:
+                        return "\n".join(warnings)
+
+        assert "n3 has no backup_key_file" in await reported(1)
+        (tmp_path / "other").replace(tmp_path / "n2" / "key")
+        warnings = await reported(2)
+        assert all(key.id in warnings for key in keys.values())
+        (tmp_path / "n2" / "key").unlink()
+        assert "n2 cannot use its backup key: cannot read key file" in await reported(2)
 
 
 def test_a_failed_test_write_is_reported_with_the_free_space(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from coord.cli.cluster.doctor_backup_settings import differences
 from coord.cli.output import byte_count, duration
 from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
@@ -71,13 +72,15 @@ _ALARM_ADVICE: Final = {
     "BACKUP_FAILED": "See the check `backups`, and the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }
-# The cluster works around these faults, so they are only warnings.
+# The cluster keeps working despite these faults, so they are only warnings.
 _DEGRADED_ADVICE: Final = {
     "DISK_SLOW": "Its syncs take much longer than another node's. Check the disk's IOPS limit, and "
     "look for other programs that use the disk.",
     "CLIENT_PORT_UNREACHABLE": "Most nodes cannot connect to {address}. Check the firewall and the "
     "node's `listen` setting.",
     "CLOCK_WRONG": "Synchronize its clock with NTP. Until then, it uses the majority's time.",
+    "BACKUP_UNENCRYPTED": "It stored an unencrypted backup after encrypted ones. Set its "
+    "backup_key_file and restart it. Then delete the unencrypted files.",
 }
 
 
@@ -661,6 +664,18 @@ def _backups(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, message)
 
 
+def _backup_settings(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.nodes, Missing) and evidence.status.backup.interval_ms:
+        yield _skipped("backup settings", evidence.nodes)
+        return
+    for one in differences(evidence.measured, evidence.status.leader):
+        yield Result(Status.WARNING, *one)
+    # A node of an older release has no fault, so it must not fail --strict as a skipped check.
+    compared = {one.id for one in evidence.measured if one.backup_destination is not None}
+    silent = ", ".join(one.id for one in evidence.reachable if one.id not in compared)
+    yield Result(Status.OK, "no differences" + (silent and f"; not reported by {silent}"))
+
+
 def _hold(evidence: Evidence) -> Iterator[Result]:
     if evidence.status.on_hold:
         yield Result(
@@ -755,6 +770,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "tokens": _tokens,
     "quotas": _quotas,
     "backups": _backups,
+    "backup-settings": _backup_settings,
     "ownership": _ownership,
     "schedules": _schedules,
     "cleanups": _cleanups,

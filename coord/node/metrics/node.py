@@ -17,6 +17,7 @@ from coord.security.chains import trust_path
 # These are exported as 0 while they are not raised. Any other alarm appears when it is raised.
 _ALARMS: Final = (
     "BACKUP_FAILED",
+    "BACKUP_UNENCRYPTED",
     "CLIENT_PORT_UNREACHABLE",
     "CLOCK_WRONG",
     "DISK_FAILING",

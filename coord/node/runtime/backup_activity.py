@@ -31,7 +31,10 @@ class Failure:
 @dataclass(slots=True)
 class BackupActivity:
     """`interval_ms` is 0 without a schedule, and `log_interval_ms` without continuous backup. Only
-    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise."""
+    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise.
+
+    `unencrypted_slot_ms` is the slot of the last scheduled backup if this node stored it without a
+    key after encrypted ones, and 0 otherwise."""
 
     running: int = 0
     pace: Pace = field(default_factory=Pace)
@@ -41,6 +44,7 @@ class BackupActivity:
     log_failure: Failure = field(default_factory=Failure)
     restorable_from_ms: int = 0
     restorable_until_ms: int = 0
+    unencrypted_slot_ms: int = 0
 
     @property
     def failure(self) -> Failure:
@@ -49,4 +53,8 @@ class BackupActivity:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        return ("BACKUP_FAILED",) if self.failure.error else ()
+        raised = {
+            "BACKUP_FAILED": self.failure.error,
+            "BACKUP_UNENCRYPTED": self.unencrypted_slot_ms,
+        }
+        return tuple(alarm for alarm, cause in raised.items() if cause)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
@@ -38,7 +39,10 @@ PART_BYTES = 44 * 1024 * 1024
 _NOT_IMPLEMENTED: Final = 501
 _CREDENTIALS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 _REFUSED_STATUSES: Final = (401, 403)
-_REFUSED_TOKENS: Final = ("ExpiredToken", "InvalidToken", "TokenRefreshRequired")  # status 400
+# These have status 400. The reply to a HEAD request has no body, so its code is only the status.
+_REFUSED_TOKENS: Final = ("ExpiredToken", "InvalidToken", "TokenRefreshRequired", "400")
+# KEY@ or KEY:SECRET@ before the bucket. A secret can contain slashes, and an ARN has colons.
+_USER_INFO: Final = re.compile(r"[^/]*@|(?!arn:)[^/]*:.*@", re.S)
 _REMEDIES: Final = {
     "NoSuchBucket": "create the bucket first",
     "NoSuchKey": "'coord backup list' shows the backups in a destination",
@@ -55,17 +59,24 @@ class Bucket:
     def __init__(self, bucket: str, prefix: str) -> None:
         self._bucket = bucket
         self._prefix = prefix
+        self._has_user_info = bool(_USER_INFO.match(f"{bucket}/{prefix}"))
         self._opening = threading.Lock()
         self._opened: tuple[Any, CurrentCredentials] | None = None
 
     @property
     def _client(self) -> Any:
+        if self._has_user_info:
+            raise BackupError(
+                "an s3:// URL cannot hold credentials; remove them, and set AWS_ACCESS_KEY_ID and "
+                "AWS_SECRET_ACCESS_KEY"
+            )
         with self._opening, _reporting("open", self.path("")):
             self._opened = self._opened or _new_client()
         return self._opened[0]
 
     def path(self, name: str) -> str:
-        return f"s3://{self._bucket}/{self._prefix}{name}"
+        folder = f"{self._bucket}/{self._prefix}"
+        return f"s3://{folder.rpartition('@')[2] if self._has_user_info else folder}{name}"
 
     def files(self) -> list[StoredFile]:
         with _reporting("list", self.path("")):

@@ -91,6 +91,13 @@ def committing(writes: int | None, p90_ms: int = 0) -> Evidence:
     return evidence(nodes=[leader, *others])
 
 
+def backing_up(*changed: str, **changes: Any) -> Evidence:
+    """A cluster with the same backup settings on each node, except for those in `changed`."""
+    usual = {"backup_destination": "s3://b", "backup_key_id": "aa", "backup_log_interval_ms": 1}
+    nodes = [replace(one, **usual) for one in evidence().measured]
+    return evidence(nodes=[replace(one, **changes) if one.id in changed else one for one in nodes])
+
+
 def token(days_left: float, user: str = "shop", **changes: Any) -> TokenInfo:
     made = TokenInfo("k1", "api", user, "", (), in_days(days_left - 30), in_days(days_left))
     return replace(made, **changes)
@@ -137,7 +144,7 @@ FAULTS = [
     ("alarms", PROBLEM, "n3: DISK_FULL", evidence({"alarms": ("DISK_FULL",)})),
     *[
         ("alarms", WARNING, f"n3: {alarm}", evidence({"alarms": (alarm,)}))
-        for alarm in ("DISK_SLOW", "CLIENT_PORT_UNREACHABLE", "CLOCK_WRONG")
+        for alarm in ("DISK_SLOW", "CLIENT_PORT_UNREACHABLE", "CLOCK_WRONG", "BACKUP_UNENCRYPTED")
     ],
     ("alarms", PROBLEM, "n3: OF_A_LATER_RELEASE", evidence({"alarms": ("OF_A_LATER_RELEASE",)})),
     ("disk-sync", WARNING, "n3: a sync takes 30 ms", evidence(node={"sync_median_us": 30_000})),
@@ -197,8 +204,30 @@ FAULTS = [
     ("backups", WARNING, "2 d 0 h old", backed_up(last_unix_ms=in_days(-2), interval_ms=0)),
     ("backups", PROBLEM, "is due every 1 h", backed_up(last_unix_ms=in_days(-0.25))),
     ("backups", PROBLEM, "failed: disk full", backed_up(failed_unix_ms=NOW, error="disk full")),
+    *[
+        ("backup-settings", WARNING, f"{node}: {node} {words}", backing_up(node, **{name: value}))
+        for node, name, value, words in (
+            ("n3", "backup_destination", "", "has no backup_destination"),
+            ("n1", "backup_destination", "", "has no backup_destination"),
+            ("n3", "backup_destination", "/b", "has the backup_destination /b, but the leader n1"),
+            ("n3", "backup_key_id", "", "has no backup_key_file, unlike the leader n1"),
+            ("n1", "backup_key_id", "", "has no backup_key_file, unlike n2"),
+            ("n2", "backup_key_id", "bb", "has the backup key with the ID bb, but the leader n1"),
+            ("n3", "backup_key_error", "missing", "cannot use its backup key: missing"),
+            ("n3", "backup_log_interval_ms", 0, "has no backup_log_interval_ms"),
+        )
+    ],
 ]
 HARMLESS = {
+    "equal backup settings": backing_up(),
+    "no backup key anywhere": backing_up("n1", "n2", "n3", backup_key_id=""),
+    "no backup destination anywhere": backing_up("n1", "n2", "n3", backup_destination=""),
+    **{
+        f"an older release on {node}": backing_up(
+            node, backup_destination=None, backup_key_id="", backup_log_interval_ms=0
+        )
+        for node in ("n1", "n3")
+    },
     "healthy": evidence(),
     "an endpoint that is gone": evidence(comparison=Comparison(SPLIT.histories[:1], ("a:1",))),
     "a busy leader that keeps up": committing(1_000_000, 100),
@@ -273,7 +302,7 @@ def test_many_tokens_and_schedules_are_summarized() -> None:
 
 def test_what_was_not_measured_is_never_reported_as_ok() -> None:
     findings = examine(evidence(nodes=Missing("permission denied", "Ask.")))
-    for check in ("disk-sync", "disk-space", "clocks", "network", "saturation"):
+    for check in ("disk-sync", "disk-space", "clocks", "network", "saturation", "backup-settings"):
         assert [one.status for one in findings if one.check == check] == [Status.SKIPPED]
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
+from botocore.session import get_session
+from botocore.validate import validate_parameters
 
 from coord.client import Client
 from coord.node.config import load_config
@@ -53,6 +56,15 @@ async def test_a_past_moment_is_rebuilt(tmp_path: Path, monkeypatch: pytest.Monk
     await shell.run(PAGE.block("--until"))
     rebuilt = [list_backups(folder).backups[0] for folder in ("earlier", "latest")]
     assert [info.manifest.revision for info in rebuilt] == revisions
+
+
+def test_the_lifecycle_rule_is_valid_and_expires_only_pruned_versions() -> None:
+    configuration = json.loads(PAGE.block("NoncurrentDays"))
+    shape = get_session().get_service_model("s3").shape_for("BucketLifecycleConfiguration")
+    validate_parameters(configuration, shape)
+    assert [rule["Expiration"] for rule in configuration["Rules"]] == [
+        {"ExpiredObjectDeleteMarker": True}
+    ]
 
 
 def test_the_settings_are_valid(tmp_path: Path) -> None:

@@ -196,6 +196,24 @@ async def test_scheduled_backups_are_encrypted(tmp_path: Path) -> None:
     verified(info.path, key)
 
 
+async def test_an_unencrypted_backup_after_encrypted_ones_raises_an_alarm(tmp_path: Path) -> None:
+    create_key(key := tmp_path / "key")
+    async with local_node() as local:
+        keyed = Scheduled(local, tmp_path / "backups", backup_key_file=key)
+        plain, activity = Scheduled(local, keyed.directory), local.server.backend.backups
+        async with keyed.client, plain.client:
+            raised = []
+            for hour, leader in enumerate([plain, plain, keyed, plain, plain, plain, keyed], 1):
+                await leader.step(hour)
+                raised.append(activity.alarms == ("BACKUP_UNENCRYPTED",))
+            assert raised == [False, False, False, True, True, True, False]
+            await plain.step(8)
+            await keyed.schedule._advance(backups_of(plain.backend.state).series, 9 * HOUR_MS)
+            assert activity.alarms
+            await plain.step(9)  # another leader has taken this slot
+            assert not activity.alarms
+
+
 def test_a_leader_without_the_schedule_is_reported() -> None:
     nodes = [
         cluster_pb2.NodeStatusResponse(member={"id": "n1"}),

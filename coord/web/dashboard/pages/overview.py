@@ -29,6 +29,7 @@ _ALARMS: Final = {
     "SNAPSHOT_FAILED": "it cannot write a snapshot. Check its disk and its log",
     "LOG_TOO_LARGE": "its log keeps growing. Check why it writes no snapshot",
     "BACKUP_FAILED": "its last scheduled backup failed",
+    "BACKUP_UNENCRYPTED": "it stored an unencrypted backup after encrypted ones. Set its key",
     "VALUES_MISSING": "it lacks stored values and is fetching them from other nodes",
     "VALUES_LOST": "no node has an intact copy of some values. Restore a backup",
 }

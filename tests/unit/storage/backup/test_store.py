@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.node.backup_settings import check_backup_settings, store_of
+from coord.node.backup_settings import check_backup_settings, describe_backup_settings, store_of
 from coord.node.config import ServerConfig
 from coord.storage.backup.deleting import delete_each
 from coord.storage.backup.errors import AccessRefusedError, BackupError, UnreachableError
@@ -76,6 +76,22 @@ async def test_a_refused_key_is_read_again_within_the_call(s3, store, tmp_path, 
         s3.keys, s3.refusal = {key}, refusal
         await listing(store)
     assert s3.signers == ["old", "old", "new"]
+
+
+async def test_an_expired_token_is_recognized_without_a_body(s3, store, tmp_path):
+    for key in ("old", "new"):
+        provide_key(tmp_path, key)
+        s3.keys, s3.refusal = {key}, (400, "ExpiredToken")
+        assert not await store.run(lambda place: place.exists("x.backup"))
+
+
+@pytest.mark.parametrize("user_info", ["id:hunter2", "id:hun/ter2", "hunter2"])
+async def test_credentials_in_a_url_are_never_shown(s3, user_info):
+    config = ServerConfig(in_memory=True, backup_destination=f"s3://{user_info}@bucket/a/")
+    assert describe_backup_settings(config).destination == "s3://bucket/a"
+    with pytest.raises(BackupError, match="cannot hold credentials") as raised:
+        await listing(store_of(config))
+    assert "ter2" not in str(raised.value)
 
 
 async def test_a_key_is_read_again_after_an_unknown_error(s3, store, tmp_path):
