@@ -159,6 +159,23 @@ async def test_a_locked_backup_is_reported_and_keeps_no_other_file(tmp_path, mon
         await eventually(lambda: not locked.exists() and not nodes.activity.alarms)
 
 
+async def test_backups_under_a_retention_lock_keep_their_log(tmp_path, monkeypatch):
+    async with BackedUpNodes(tmp_path, backup_keep=1) as nodes:
+        await nodes.serving()
+        before_ms, attempts = await nodes.stored(), []
+
+        def refusing(_, name):
+            attempts.append(name)
+            raise BackupError(f"{name} is locked")
+
+        monkeypatch.setattr(Directory, "delete", refusing)
+        nodes.nodes["n1"].config.backup_interval_ms = 1_000
+        await eventually(lambda: "is locked" in nodes.activity.failure.error)
+        await nodes.stop()
+        assert not [name for name in attempts if name.endswith(".backuplog")]
+        await nodes.rebuilt(until_ms=before_ms)
+
+
 @pytest.mark.parametrize("call", ["exists", "upload", "reading", "files"])
 async def test_a_hung_destination_cannot_keep_the_process_alive(tmp_path, monkeypatch, call):
     hung, released = [], threading.Event()

@@ -39,6 +39,7 @@ class Series:
         before, _, after = self.name_of(0).rpartition("19700101T000000Z")
         self._names = re.compile(re.escape(before) + r"\d{8}T\d{6}Z" + re.escape(after))
         self._with_history: set[str] = set()  # among the files that were read back
+        self._locked: list[str] = []  # the backups just before the kept ones that `prune` left
 
     def name_of(self, slot_unix_ms: int) -> str:
         """Return the name of a slot's backup, which is the same whichever node takes it."""
@@ -80,13 +81,19 @@ class Series:
         pruned = older[: max(0, len(older) - (keep - 1))]
         if history and good not in self._with_history:
             pruned = self._except_last_history(pruned, key)
-        return self._delete(pruned)
+        deleted = self._delete(pruned)
+        # A retention lock extends the period that can be restored. A backup that is held alone
+        # does not, or it would keep the whole log after it.
+        last_deleted = max(deleted, default="")
+        self._locked = [name for name in pruned if name > last_deleted]
+        return deleted
 
     def prune_log(self, good: str, keep: int) -> None:
         """Delete the pieces that precede the backups which `prune` has kept."""
         names = sorted(file.name for file in self._destination.files())
         pieces = [one for one in pieces_among(names) if self._names.fullmatch(one.chain)]
         kept = [name for name in names if self._names.fullmatch(name) and name <= good][-keep:]
+        kept = self._locked + kept
         if not pieces or not kept:
             return
         with self._destination.reading(kept[0]) as read:
