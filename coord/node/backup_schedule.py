@@ -21,6 +21,7 @@ import structlog
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
+from coord.node.backup_encryption import EncryptedBackups
 from coord.node.backup_history import BackupHistory, Survey, submit
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
@@ -83,6 +84,7 @@ class BackupSchedule:
         self._backend = backend
         self._wall_ms = wall_ms
         self._log = structlog.get_logger("coord.backup")
+        self._encrypted = EncryptedBackups()
         self._failures = 0
         self._retry_at = 0.0
         self._done_at_failure = 0  # the last completed slot when this node last failed
@@ -100,6 +102,8 @@ class BackupSchedule:
         state, loop = self._backend.state, asyncio.get_running_loop()
         if backups_of(state).slot_unix_ms != self._done_at_failure:
             self._clear()  # some leader has completed a backup since
+        if backups_of(state).slot_unix_ms != self._backend.backups.unencrypted_slot_ms:
+            self._backend.backups.unencrypted_slot_ms = 0
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
             self._history.reset()
@@ -190,6 +194,13 @@ class BackupSchedule:
                 f"node {backend.node_id}, or set backup_history = false"
             )
         manifest = await in_thread(lambda: series.read_back(name, key))
+        # The alarm outlasts the encrypted backups, which pruning will delete.
+        lost_encryption = key is None and (
+            backend.backups.unencrypted_slot_ms
+            or await in_thread(
+                lambda: self._encrypted.are_among(place, lambda: sorted(survey.taken))
+            )
+        )
         record = pb.RecordBackupRequest(
             revision=manifest.revision,
             created_unix_ms=manifest.created_unix_ms,
@@ -199,6 +210,7 @@ class BackupSchedule:
         await self._advance(series_id, slot)
         self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
         self._stored(slot)
+        backend.backups.unencrypted_slot_ms = slot if lost_encryption else 0
         # A new leader may be a copy. It spares all backups of the original until that has had an
         # interval in which to show the fork.
         keep = config.backup_keep + (survey.ancestry.branch != self._pruned_in_branch)

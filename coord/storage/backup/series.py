@@ -45,6 +45,7 @@ class Series:
             rf"{re.escape(before)}\d{{8}}T\d{{6}}Z{re.escape(after)}(\.\d+)?{re.escape(SUFFIX)}"
         )
         self._with_history: set[str] = set()  # among the files that were read back
+        self._locked: list[str] = []  # the backups just before the kept ones that `prune` left
 
     def name_of(self, slot_unix_ms: int, branch: str | None = None) -> str:
         """Return the name of a slot's backup in a branch, by default this leader's."""
@@ -95,7 +96,11 @@ class Series:
         ]
         if history and good not in self._with_history:
             pruned = self._except_last_history(pruned, key)
-        return self._delete(pruned)
+        deleted = self._delete(pruned)
+        # A retention lock extends the period that can be restored. A backup that is held alone
+        # does not, or it would keep the whole log after it.
+        self._locked = pruned[pruned.index(deleted[-1]) + 1 :] if deleted else pruned
+        return deleted
 
     def prune_log(self, good: str, keep: int) -> None:
         """Delete the pieces that precede the backups which `prune` has kept."""
@@ -104,7 +109,8 @@ class Series:
         names = [one.name for one in backups]
         if good not in names:
             return
-        index = backups[: names.index(good) + 1][-keep:][0].last
+        kept = {*self._locked, *names[: names.index(good) + 1][-keep:]}
+        index = min(one.last for one in backups if one.name in kept)
 
         def is_obsolete(name: str) -> bool:
             return name not in shared and any(
