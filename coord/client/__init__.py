@@ -52,6 +52,7 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     NodeDigest,
     NodeStatus,
+    ObjectCount,
     Quota,
     ResourceUsage,
 )
@@ -308,6 +309,7 @@ __all__ = [
     "NodeState",
     "NodeStatus",
     "NotFoundError",
+    "ObjectCount",
     "OffsetError",
     "OnExhausted",
     "OrderPolicy",

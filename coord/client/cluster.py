@@ -17,11 +17,12 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     NodeDigest,
     NodeStatus,
+    ObjectCount,
     Quota,
     ResourceUsage,
 )
 from coord.client.context import ClientContext
-from coord.client.durations import Duration
+from coord.client.durations import Duration, to_ms
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.discovery import STATUS
 from coord.client.transport.errors import (
@@ -53,6 +54,12 @@ GET_QUOTA = ClientMethod(_SERVICE + "GetQuota", pb.GetQuotaRequest, pb.QuotaResp
 SET_QUOTA = ClientMethod(_SERVICE + "SetQuota", pb.SetQuotaRequest, pb.QuotaResponse, alone=True)
 SET_DISK_QUOTA = ClientMethod(
     _SERVICE + "SetDiskQuota", pb.SetDiskQuotaRequest, pb.QuotaResponse, alone=True
+)
+SET_IDLE_QUEUE_RETENTION = ClientMethod(
+    _SERVICE + "SetIdleQueueRetention",
+    pb.SetIdleQueueRetentionRequest,
+    pb.QuotaResponse,
+    alone=True,
 )
 GET_NAMESPACE_QUOTA = ClientMethod(
     _SERVICE + "GetNamespaceQuota",
@@ -253,6 +260,16 @@ class Cluster:
         deadline = self._core.deadline(timeout_ms)
         return _quota(await self._core.caller.call(SET_DISK_QUOTA, request, deadline))
 
+    async def set_idle_queue_retention(
+        self, retention_ms: Duration, *, timeout_ms: Duration | None = None
+    ) -> Quota:
+        """Set how long queues without settings, tasks or workers are kept after their last use: at
+        least a second, or 0 for the default of one day. The 1,000 most recently used ones stay
+        indefinitely. The call is idempotent."""
+        request = pb.SetIdleQueueRetentionRequest(retention_ms=to_ms(retention_ms))
+        deadline = self._core.deadline(timeout_ms)
+        return _quota(await self._core.caller.call(SET_IDLE_QUEUE_RETENTION, request, deadline))
+
     async def namespace_quota(
         self, namespace: str, *, timeout_ms: Duration | None = None
     ) -> NamespaceQuota:
@@ -340,7 +357,15 @@ def _backup(status: pb.BackupStatus) -> BackupStatus:
 
 
 def _quota(reply: pb.QuotaResponse) -> Quota:
-    return Quota(reply.bytes, reply.limit_bytes, reply.alarm, reply.automatic, _usage(reply.usage))
+    return Quota(
+        reply.bytes,
+        reply.limit_bytes,
+        reply.alarm,
+        reply.automatic,
+        _usage(reply.usage),
+        reply.idle_queue_retention_ms,
+        tuple(ObjectCount(one.kind, one.count, one.limit) for one in reply.counts),
+    )
 
 
 def _usage(messages: Iterable[pb.ResourceUsage]) -> tuple[ResourceUsage, ...]:

@@ -184,6 +184,16 @@ class LeaderTransfer:
 
 
 @dataclass(frozen=True, slots=True)
+class ObjectCount:
+    """The number of objects of a `kind`, such as `queues`, and the limit at which the cluster
+    rejects new ones. For a kind such as `keys_of_one_board`, it is that of the fullest owner."""
+
+    kind: str
+    count: int
+    limit: int
+
+
+@dataclass(frozen=True, slots=True)
 class Quota:
     """The size of the replicated state and its limit. `automatic` means that no limit was set, so
     it is derived from the memory of the leader's machine. While `alarm` is set, the cluster rejects
@@ -195,6 +205,9 @@ class Quota:
     automatic: bool
     usage: tuple[ResourceUsage, ...] = ()
     """Memory and disk. `alarm` is set if either has one; the other fields describe memory."""
+    idle_queue_retention_ms: int = 0
+    """How long idle queues are kept. 0 means indefinitely, until an upgrade is finished."""
+    counts: tuple[ObjectCount, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from coord.core.events.domain import EVENTS
 from coord.core.extensions.domain import EXTENSIONS
 from coord.core.fences import FENCES
 from coord.core.history.commands import HISTORY
+from coord.core.idle_queues.domain import IDLE_QUEUES
 from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
@@ -75,6 +76,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     HISTORY,
     COSTS,
     EXTENSIONS,
+    IDLE_QUEUES,
     RESERVES,
     MAILBOXES,  # these two come last: see their modules
     EVENTS,

@@ -346,6 +346,12 @@ class SetDiskQuotaRequest(_message.Message):
     limit_bytes: int
     def __init__(self, limit_bytes: _Optional[int] = ...) -> None: ...
 
+class SetIdleQueueRetentionRequest(_message.Message):
+    __slots__ = ("retention_ms",)
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    retention_ms: int
+    def __init__(self, retention_ms: _Optional[int] = ...) -> None: ...
+
 class EvictRunsRequest(_message.Message):
     __slots__ = ("header", "memory_bytes", "disk_bytes")
     HEADER_FIELD_NUMBER: _ClassVar[int]
@@ -383,19 +389,33 @@ class ResourceUsage(_message.Message):
     remedy: str
     def __init__(self, resource: _Optional[str] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., automatic: bool = ..., alarm: bool = ..., exhausted: bool = ..., used_by: _Optional[_Mapping[str, int]] = ..., remedy: _Optional[str] = ...) -> None: ...
 
+class ObjectCount(_message.Message):
+    __slots__ = ("kind", "count", "limit")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    count: int
+    limit: int
+    def __init__(self, kind: _Optional[str] = ..., count: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+
 class QuotaResponse(_message.Message):
-    __slots__ = ("bytes", "limit_bytes", "alarm", "automatic", "usage")
+    __slots__ = ("bytes", "limit_bytes", "alarm", "automatic", "usage", "idle_queue_retention_ms", "counts")
     BYTES_FIELD_NUMBER: _ClassVar[int]
     LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     ALARM_FIELD_NUMBER: _ClassVar[int]
     AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    IDLE_QUEUE_RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
     bytes: int
     limit_bytes: int
     alarm: bool
     automatic: bool
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
-    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: bool = ..., automatic: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
+    idle_queue_retention_ms: int
+    counts: _containers.RepeatedCompositeFieldContainer[ObjectCount]
+    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: bool = ..., automatic: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., idle_queue_retention_ms: _Optional[int] = ..., counts: _Optional[_Iterable[_Union[ObjectCount, _Mapping]]] = ...) -> None: ...
 
 class GetNamespaceQuotaRequest(_message.Message):
     __slots__ = ("namespace",)

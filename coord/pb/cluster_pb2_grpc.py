@@ -104,6 +104,11 @@ class ClusterStub(object):
                 request_serializer=coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
                 _registered_method=True)
+        self.SetIdleQueueRetention = channel.unary_unary(
+                '/coord.v1.Cluster/SetIdleQueueRetention',
+                request_serializer=coord_dot_v1_dot_cluster__pb2.SetIdleQueueRetentionRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
+                _registered_method=True)
         self.GetNamespaceQuota = channel.unary_unary(
                 '/coord.v1.Cluster/GetNamespaceQuota',
                 request_serializer=coord_dot_v1_dot_cluster__pb2.GetNamespaceQuotaRequest.SerializeToString,
@@ -224,6 +229,13 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetIdleQueueRetention(self, request, context):
+        """Sets how long idle queues are kept after their last use. Idempotent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetNamespaceQuota(self, request, context):
         """Returns a namespace's task usage and quota.
         """
@@ -315,6 +327,11 @@ def add_ClusterServicer_to_server(servicer, server):
             'SetDiskQuota': grpc.unary_unary_rpc_method_handler(
                     servicer.SetDiskQuota,
                     request_deserializer=coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.SerializeToString,
+            ),
+            'SetIdleQueueRetention': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetIdleQueueRetention,
+                    request_deserializer=coord_dot_v1_dot_cluster__pb2.SetIdleQueueRetentionRequest.FromString,
                     response_serializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.SerializeToString,
             ),
             'GetNamespaceQuota': grpc.unary_unary_rpc_method_handler(
@@ -710,6 +727,33 @@ class Cluster(object):
             target,
             '/coord.v1.Cluster/SetDiskQuota',
             coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.SerializeToString,
+            coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetIdleQueueRetention(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Cluster/SetIdleQueueRetention',
+            coord_dot_v1_dot_cluster__pb2.SetIdleQueueRetentionRequest.SerializeToString,
             coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
             options,
             channel_credentials,

@@ -165,6 +165,14 @@ groups:
           summary: "The {{ $labels.resource }} quota is {{ $value | humanizePercentage }} full."
           runbook: docs/operations/alerts.md#coordquotanearlyfull
 
+      - alert: CoordObjectLimitNear
+        expr: max by (job, kind) (coord_objects_used_ratio) >= 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The number of {{ $labels.kind }} is at {{ $value | humanizePercentage }} of its limit."
+          runbook: docs/operations/alerts.md#coordobjectlimitnear
+
       - alert: CoordQuotaExceeded
         expr: |
           max by (job, resource) (

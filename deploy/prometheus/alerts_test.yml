@@ -187,6 +187,16 @@ tests:
         eval_time: 13m
         exp_samples: [{labels: '{alertname="CoordQuotaNearlyFull"}', value: 1}]
 
+  - name: CoordObjectLimitNear fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_objects_used_ratio{job="c", instance="n1", kind="queues"}', values: 0.8x20}
+      - {series: 'coord_objects_used_ratio{job="c", instance="n1", kind="topics"}', values: 0.7x20}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordObjectLimitNear"}', value: 1}]
+
   - name: CoordQuotaExceeded fires
     interval: 1m
     input_series:

@@ -344,7 +344,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
 # the folders count as the lowest, except for the entry points, which may import anything.
 FOLDER_ORDER = {
     "coord.core": (
-        *("erasure", "events"),
+        *("erasure", "events", "idle_queues"),
         *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
         *("costs", "mailboxes", "schedules", "run_locks", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),

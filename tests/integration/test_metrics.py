@@ -132,7 +132,7 @@ async def test_workflow_limit_and_lock_metrics(node: Exporting) -> None:
         assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
-async def test_topic_metrics_show_lag_and_hide_mailboxes_with_keys(node: Exporting) -> None:
+async def test_topic_metrics_show_lag_and_hide_keys_and_conversations(node: Exporting) -> None:
     topics = node.client.topics
     await topics.create("t", max_messages=3)
     await topics.subscribe("t", "fast"), await topics.subscribe("t", "slow")
@@ -142,6 +142,7 @@ async def test_topic_metrics_show_lag_and_hide_mailboxes_with_keys(node: Exporti
     await topics.ack(done), await topics.reject(dead), await topics.publish("t", b"12")
     for name in ("support", "support/ada", "support/bob"):
         await node.client.mailboxes.send(name, "hello")
+    await topics.create("chat/support/ada:1"), await topics.create("chat/announcements")
 
     found = await node.scrape()
 
@@ -155,9 +156,10 @@ async def test_topic_metrics_show_lag_and_hide_mailboxes_with_keys(node: Exporti
     }
     assert {name: found(f"coord_topic_{name}", topic="t") for name in expected} == expected
     lags = found.by("coord_topic_lag_messages", "topic")
-    assert lags == {"t": 3, "mailbox/support": 1, "(other)": 2}
+    assert lags == {"t": 3, "mailbox/support": 1, "chat/announcements": 0, "(other)": 2}
     assert 0 <= found("coord_topic_lag_seconds", topic="t") < 600
-    assert (found("coord_topics"), found("coord_subscriptions")) == (4, 5)
+    assert (found("coord_topics"), found("coord_subscriptions")) == (6, 5)
+    assert found("coord_objects_used_ratio", kind="topics") == 6 / 1_000_000
 
 
 async def test_requests_are_counted_by_outcome_and_long_polls_are_not_timed(

@@ -217,6 +217,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Cluster/Resume": ("operator", {}),
     "coord.v1.Cluster/SetQuota": ("operator", {}),
     "coord.v1.Cluster/SetDiskQuota": ("operator", {}),
+    "coord.v1.Cluster/SetIdleQueueRetention": ("operator", {}),
     "coord.v1.Cluster/GetNamespaceQuota": ("reader", {}),
     "coord.v1.Cluster/SetNamespaceQuota": ("operator", {"limit_tasks": 1_000}),
     "coord.v1.Backups/BackupBarrier": ("admin", {}),

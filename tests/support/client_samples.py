@@ -979,6 +979,12 @@ async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("cluster.set_disk_quota", 1 << 24)).usage[1].limit_bytes == 1 << 24
 
 
+@sample("cluster.set_idle_queue_retention")
+async def _(face: Face, _: Cluster) -> None:
+    quota = await face.call("cluster.set_idle_queue_retention", 5_000)
+    assert quota.idle_queue_retention_ms == 5_000
+
+
 @sample("cluster.diagnose")
 async def _(face: Face, _: Cluster) -> None:
     assert len(await face.call("cluster.diagnose")) == 3

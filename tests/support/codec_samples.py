@@ -33,6 +33,7 @@ from coord.core.erasure.commands import Erase
 from coord.core.extensions.domain import EvictRuns
 from coord.core.fences import Fence, FencedTxn
 from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
+from coord.core.idle_queues.domain import SetIdleQueueRetention
 from coord.core.journal.calls import JournalCall
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
@@ -365,6 +366,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.RESUME_CLUSTER: (cluster_pb2.ResumeClusterRequest(header=HEADER), ResumeCluster()),
     K.SET_QUOTA: (cluster_pb2.SetQuotaRequest(limit_bytes=1 << 30), SetQuota(1 << 30)),
     K.SET_DISK_QUOTA: (cluster_pb2.SetDiskQuotaRequest(limit_bytes=1 << 30), SetDiskQuota(1 << 30)),
+    K.SET_IDLE_QUEUE_RETENTION: (
+        cluster_pb2.SetIdleQueueRetentionRequest(retention_ms=5_000),
+        SetIdleQueueRetention(5_000),
+    ),
     K.ACQUIRE_LOCK: (
         lock_pb2.AcquireLockRequest(header=HEADER, name="l", holder="h", ttl_ms=500, wait_ms=7),
         AcquireLock("l", "h", 500, 7),

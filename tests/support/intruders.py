@@ -445,6 +445,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Cluster/GetQuota", {}),
         ("Cluster/SetQuota", {"limit_bytes": 1 << 30}),
         ("Cluster/SetDiskQuota", {"limit_bytes": 1 << 30}),
+        ("Cluster/SetIdleQueueRetention", {"retention_ms": 1_000}),
         ("Cluster/GetNamespaceQuota", {}),
         ("Cluster/SetNamespaceQuota", {"namespace": "team", "limit_tasks": 1_000}),
         ("Auth/PutUser", {"name": "ann", "bindings": [{"role": "admin"}]}),

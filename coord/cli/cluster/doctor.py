@@ -60,16 +60,17 @@ async def doctor(
         typer.Option(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
-            "split brain are exempt if you lack permission to run them.",
+            "split brain are exempt if you lack permission to run them. The check of object counts "
+            "is always exempt.",
         ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
-    certificates, tokens, quotas, backups, schedules, cleanups, pinned runs, the hold after a
-    restore, and data that no declaration owns. Works without a leader. Exits with 1 if it finds a
-    problem, and with 3 if no node responds."""
+    certificates, tokens, quotas, object counts, backups, schedules, cleanups, pinned runs, the hold
+    after a restore, and data that no declaration owns. Works without a leader. Exits with 1 if it
+    finds a problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -83,6 +84,7 @@ async def doctor(
     passed = all(
         one.status in tolerated or (one.status is Status.SKIPPED and one.check in exempt)
         for one in findings
+        if one.check != "objects"  # being close to a limit is not a fault
     )
     if cli.out.is_json:
         cli.out.json(
@@ -124,9 +126,12 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
         )
         evidence.unserved = await _or_missing(unserved_runs(client))
+        quota = await _or_missing(client.cluster.quota())
+        evidence.counts = quota if isinstance(quota, Missing) else quota.counts
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
+        evidence.counts = _NO_LEADER
     evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 

@@ -19,6 +19,7 @@ from coord.client.cluster_types import (
     MemberStatus,
     NamespaceQuota,
     NodeDiagnosis,
+    ObjectCount,
 )
 from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
@@ -111,6 +112,7 @@ class Evidence:
     level: FeatureLevel | Missing = _NOT_ASKED
     queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
     namespace: NamespaceQuota | Missing = _NOT_ASKED
+    counts: Sequence[ObjectCount] | Missing = ()  # an older leader reports none
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
@@ -633,6 +635,20 @@ def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
         yield Result(Status.WARNING, f"nearly full as well: {counted(more, 'queue')}", advice)
 
 
+def _objects(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.counts, Missing):
+        yield _skipped("object counts", evidence.counts)
+        return
+    for one in evidence.counts:
+        if one.count >= NEARLY_FULL * one.limit:
+            yield Result(
+                Status.WARNING,
+                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}",
+                "Delete those that you no longer need. At the limit, new ones are rejected.",
+            )
+    yield Result(Status.OK, "no limit on the number of objects is reported as nearly reached")
+
+
 def _backups(evidence: Evidence) -> Iterator[Result]:
     backup, level = evidence.status.backup, evidence.level
     if backup.failed_unix_ms:
@@ -754,6 +770,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "certificates": _certificates,
     "tokens": _tokens,
     "quotas": _quotas,
+    "objects": _objects,
     "backups": _backups,
     "ownership": _ownership,
     "schedules": _schedules,

@@ -7,11 +7,12 @@ from typing import Annotated
 
 import typer
 
-from coord.cli.amounts import size_bytes
+from coord.cli.amounts import period_ms, size_bytes
 from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
 from coord.client import Quota
+from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 
 app = group("quota", "Size and quotas of the cluster's state.")
@@ -44,6 +45,22 @@ async def set_quota(
     async with cli.client() as client:
         change = client.cluster.set_disk_quota if disk else client.cluster.set_quota
         _show(cli, await change(limit_bytes))
+
+
+@remote(app, "idle-queues")
+async def idle_queues(
+    cli: Remote,
+    retention: Annotated[
+        str,
+        typer.Argument(metavar="DURATION", help="Retention period, such as 1h. The default is 1d."),
+    ],
+) -> None:
+    """Set how long queues without settings, tasks or workers are kept after their last use.
+
+    The 1,000 most recently used ones stay indefinitely."""
+    retention_ms = period_ms(retention, "DURATION")
+    async with cli.client() as client:
+        _show(cli, await client.cluster.set_idle_queue_retention(retention_ms))
 
 
 @remote(app, "namespace")
@@ -98,6 +115,8 @@ def _show(cli: Remote, quota: Quota) -> None:
                 "alarm": quota.alarm,
                 "automatic": quota.automatic,
                 "usage": usage_json(quota.usage),
+                "idle_queue_retention_ms": quota.idle_queue_retention_ms,
+                "counts": [asdict(one) for one in quota.counts],
             }
         )
         return
@@ -114,6 +133,8 @@ def _show(cli: Remote, quota: Quota) -> None:
                 byte_count(one.limit_bytes) + derived if one.limit_bytes else "none"
             )
         facts[f"{one.resource} used by"] = used_by(one)
+    if quota.idle_queue_retention_ms:
+        facts["idle queues kept for"] = period_text(quota.idle_queue_retention_ms)
     only_disk = [one.resource for one in quota.usage if one.alarm] == ["disk"]
     alarm = f"on: new tasks and {'blobs' if only_disk else 'keys'} are rejected"
     cli.out.facts({**facts, "alarm": alarm if quota.alarm else "off"})

@@ -111,6 +111,16 @@ class Cluster:
         The call is idempotent."""
         return self._loop.run(self._inner.set_disk_quota(limit_bytes, timeout_ms=timeout_ms))
 
+    def set_idle_queue_retention(
+        self, retention_ms: Duration, *, timeout_ms: Duration | None = None
+    ) -> Quota:
+        """Set how long queues without settings, tasks or workers are kept after their last use: at
+        least a second, or 0 for the default of one day. The 1,000 most recently used ones stay
+        indefinitely. The call is idempotent."""
+        return self._loop.run(
+            self._inner.set_idle_queue_retention(retention_ms, timeout_ms=timeout_ms)
+        )
+
     def namespace_quota(
         self, namespace: str, *, timeout_ms: Duration | None = None
     ) -> NamespaceQuota:

@@ -350,4 +350,6 @@ LOG_BACKUP_LEVEL: Final = 13
 VITALS_LEVEL: Final = 13
 """Nodes exchange vitals. An older build closes the connection on that message."""
 
-# Level 14 has no rules yet.
+# Level 14
+IDLE_QUEUES_LEVEL: Final = 14
+"""Queues record their last use, and the cluster drops idle ones."""

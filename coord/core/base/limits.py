@@ -134,6 +134,7 @@ class Limits:
     min_quota_bytes: int = 1_048_576
     max_tasks: int = 10_000_000
     max_queues: int = 100_000
+    max_idle_queues: int = 1_000  # that outlast their retention period (level 14)
     max_locks: int = 1_000_000
     max_waiters: int = 1_000_000
     max_keys: int = 10_000_000

@@ -137,6 +137,15 @@ class SortedKeys(Generic[K]):
             self._count_before(number)
         return self._before[number] + bisect_left(self._chunks[number], key)
 
+    def sample(self, stride: int) -> list[K]:
+        """Return every `stride`th key, beginning with the first."""
+        found: list[K] = []
+        skipped = 0
+        for chunk in self._chunks:
+            found += chunk[skipped::stride]
+            skipped = (skipped - len(chunk)) % stride
+        return found
+
     def between(
         self,
         low: K | None = None,

@@ -175,6 +175,10 @@ class Table(Generic[K, V]):
         """Return the number of keys smaller than `key`, which need not be in the table."""
         return self._keys.rank(key)
 
+    def sample(self, stride: int) -> list[K]:
+        """Return every `stride`th key, in order."""
+        return self._keys.sample(stride)
+
     def insert(self, key: K, record: V) -> None:
         """Add a record under a new key."""
         self._rows.put(key, record)

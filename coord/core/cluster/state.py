@@ -6,7 +6,7 @@ disk_quota      the maximum size of the values on disk; if missing, the free spa
 calls_since     when an upgrade let the history record model calls, in Unix milliseconds
 guarded         1 once access control is enabled; it cannot be disabled again
 
-`coord.core.cluster.hold` adds those of a restored cluster."""
+`coord.core.cluster.hold` adds those of a restored cluster, and `coord.core.idle_queues` its own."""
 
 from __future__ import annotations
 

@@ -103,6 +103,11 @@ class Tenants:
         return len(self._accounts)
 
     @property
+    def weighted(self) -> int:
+        """The number of tenants with a weight of their own, provided that no task is ready."""
+        return len(self._accounts) - len(self._idle)
+
+    @property
     def floor(self) -> int:
         """See the module."""
         return self._floors.get(self._queue) or 0

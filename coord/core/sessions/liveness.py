@@ -15,6 +15,7 @@ from coord.core.base.levels import BOUNDS_LEVEL
 from coord.core.base.request import EventKind
 from coord.core.sessions.state import (
     SESSION_TIMER,
+    WORKER_KIND,
     Session,
     SessionEnd,
     SessionTables,
@@ -69,6 +70,8 @@ def end_session(ctx: Context, tables: SessionTables, session_id: int, why: Sessi
     drop_replies(tables, session, len(session.replies))
     tables.sessions.remove(session_id)
     unindex_session(tables, session)
+    if session.kind == WORKER_KIND:
+        tables.worker_left(ctx, session)
     ctx.session_timers.disarm(SESSION_TIMER, session_id)
 
 

@@ -161,6 +161,7 @@ class SessionTables:
         "sessions_by_name",
         "sessions_by_user",
         "sessions_size",
+        "worker_left",
         "workers_by_queue",
         "workers_version",
     )
@@ -186,6 +187,7 @@ class SessionTables:
         self.reply_bytes = 0  # of all kept replies
         # By kind, in the order in which an ending session releases them.
         self.releases: dict[int, Release] = {}
+        self.worker_left: Callable[[Context, Session], None]  # a hook of `coord.core.tasks`
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

@@ -182,10 +182,19 @@ def pass_turns(ctx: Context, tables: TaskTables, serial: int) -> None:
 def pass_keys(ctx: Context, tables: TaskTables, queue: Name, at_most: int) -> int:
     """Pass on some kept keys of a queue that is being deleted. Return how many are left."""
     keepers = tables.family.controls.keepers
-    first, end = (Turn(TASK_KEY, *queue), 0), (Turn(TASK_KEY, queue[0], queue[1] + "\0"), 0)
-    for _, run in list(islice(keepers.between(first, end), at_most)):
+    for _, run in list(islice(keepers.between(*_keys_of(queue)), at_most)):
         pass_turns(ctx, tables, run)
+    return count_kept_keys(tables, queue)
+
+
+def count_kept_keys(tables: TaskTables, queue: Name) -> int:
+    """Return how many concurrency keys of a queue are kept by runs that have ended."""
+    keepers, (first, end) = tables.family.controls.keepers, _keys_of(queue)
     return keepers.rank(end) - keepers.rank(first)
+
+
+def _keys_of(queue: Name) -> tuple[tuple[Turn, int], tuple[Turn, int]]:
+    return (Turn(TASK_KEY, *queue), 0), (Turn(TASK_KEY, queue[0], queue[1] + "\0"), 0)
 
 
 def keeper_ahead(tables: TaskTables, task: Task) -> int:

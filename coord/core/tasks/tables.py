@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from coord.core.base.context import Context
@@ -16,7 +17,7 @@ from coord.core.blobs.store import BlobStore
 from coord.core.locks.state import LockTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.sessions.state import SessionTables
+from coord.core.sessions.state import Session, SessionTables
 from coord.core.tasks.boards import Boards
 from coord.core.tasks.cache.state import ResultCache
 from coord.core.tasks.declared.state import Declarations
@@ -48,6 +49,7 @@ from coord.core.tasks.queues.records import (
     encode_reorder,
     encode_retries,
     encode_tombstone,
+    note_use,
 )
 from coord.core.tasks.recorder import AddToTotals, History, Recorder
 from coord.core.tasks.records import VALUE_COLUMNS, Task, decode_task, encode_task, serial_of
@@ -113,6 +115,7 @@ class TaskTables:
         self.scheduling = scheduling
         self.settings = settings  # of the cluster
         self.queues: Table[Name, Queue] = Table("queues", encode_queue, decode_queue, place=30)
+        sessions.worker_left = partial(_note_worker_left, self.queues)
         self.tasks: Table[int, Task] = Table(
             "tasks", encode_task, decode_task, place=40, value_columns=VALUE_COLUMNS
         )
@@ -198,6 +201,12 @@ class TaskTables:
         if needs.demands is not None:
             needs = needs._replace(demands=self.share(needs.demands))
         return self.share(needs)
+
+
+def _note_worker_left(queues: Table[Name, Queue], ctx: Context, worker: Session) -> None:
+    for name in worker.queues:
+        if (worker.namespace, name) in queues:
+            note_use(ctx, queues.edit((worker.namespace, name)))
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> TaskTables:

@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.levels import (
     EXTENSIONS_LEVEL,
     HIGHEST_LEVEL,
+    IDLE_QUEUES_LEVEL,
     QUOTAS_LEVEL,
     RESTORE_LEVEL,
     VALUES_LEVEL,
@@ -19,6 +20,7 @@ from coord.core.cluster.commands import (
     SetQuota,
 )
 from coord.core.extensions.domain import EvictRuns
+from coord.core.idle_queues.domain import SetIdleQueueRetention
 from coord.node.codec.errors import UnknownCommandError
 from coord.node.codec.lookup import header_only
 from coord.node.codec.row import Kind, row_of
@@ -33,6 +35,7 @@ class ClusterKind(Kind):
     SET_DISK_QUOTA = 230
     RESUME_CLUSTER = 210
     EVICT_RUNS = 232
+    SET_IDLE_QUEUE_RETENTION = 233
 
 
 K = ClusterKind
@@ -58,6 +61,12 @@ ROWS: Final = (
         SetDiskQuota,
         encode=header_only(cluster_pb2.QuotaResponse),
         level=VALUES_LEVEL,
+    ),
+    row_of(
+        K.SET_IDLE_QUEUE_RETENTION,
+        SetIdleQueueRetention,
+        encode=header_only(cluster_pb2.QuotaResponse),
+        level=IDLE_QUEUES_LEVEL,
     ),
     row_of(K.RESUME_CLUSTER, ResumeCluster, reply=ClusterResumed, level=RESTORE_LEVEL),
     row_of(

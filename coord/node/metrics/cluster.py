@@ -8,6 +8,7 @@ from typing import Final
 
 from coord.core.backups.state import backups_of
 from coord.core.boards.state import board_store
+from coord.core.explain.counts import object_counts
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
 from coord.core.tasks.extensions import REASONS
@@ -42,6 +43,10 @@ def _evictions(node: Node) -> dict[LabelValues, float]:
     return {(reason,): totals.get(reason) or 0 for reason in REASONS}
 
 
+def _object_shares(node: Node) -> dict[LabelValues, float]:
+    return {(one.kind,): one.objects / one.limit for one in object_counts(node.state)}
+
+
 def _holders(node: Node) -> dict[LabelValues, float]:
     counts = dict(node.state.lock_tables.shares_by_kind)
     counts[PLAIN] += len(node.state.locks)
@@ -59,6 +64,13 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "coord_on_hold",
         "1 while a restored cluster waits for `coord cluster resume`.",
         lambda node: node.state.ctx.on_hold,
+    ),
+    Gauge(
+        "coord_objects_used_ratio",
+        "The number of objects of a kind, as a share of its limit. A limit for each owner, such as "
+        "`keys_of_one_board`, appears once an owner has reached 80% of it.",
+        _object_shares,
+        ("kind",),
     ),
     Gauge("coord_sessions", "Open sessions.", lambda node: len(node.state.sessions)),
     Gauge("coord_queues", "Queues.", lambda node: len(node.state.queues)),

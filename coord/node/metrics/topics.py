@@ -11,6 +11,8 @@ from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.topics.state import topic_tables
 from coord.node.metrics.groups import Column, Group, Row
 
+_CHAT_PREFIX: Final = "chat/"  # of the topics of `coord.integrations.chat`
+
 
 def _row(state: State, name: Name, now_ms: int) -> Row | None:
     tables = topic_tables(state)
@@ -36,8 +38,9 @@ def _cost(state: State, name: Name) -> int:
 
 
 def _is_lasting(name: Name) -> bool:
-    """A mailbox with a key belongs to one user or conversation, and would use up the names."""
-    return not (name[1].startswith(TOPIC_PREFIX) and "/" in name[1].removeprefix(TOPIC_PREFIX))
+    """A mailbox with a key (`mailbox/NAME/KEY`) and a conversation (`chat/NAME/ID`) often name a
+    user, and would use up the names."""
+    return not (name[1].startswith((TOPIC_PREFIX, _CHAT_PREFIX)) and name[1].count("/") > 1)
 
 
 TOPICS: Final = Group(

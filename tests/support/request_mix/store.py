@@ -166,6 +166,11 @@ def set_disk_quota(d):
 
 
 @recipe("cluster")
+def set_idle_queue_retention(d):
+    return {"retention_ms": d.one(0, 1_000, 5_000)}
+
+
+@recipe("cluster")
 def set_namespace_quota(d):
     return {"namespace": d.one("", "team"), "limit_tasks": d.one(0, 10, 1_000)}
 

@@ -37,7 +37,13 @@ from coord.core.tasks.lifecycle.ending import cancel, forget
 from coord.core.tasks.lifecycle.readmitting import exclusive_run, readmit
 from coord.core.tasks.queues.chores import forget_reorder, go_on_redriving, may_revive, set_order
 from coord.core.tasks.queues.quota import check_new_queues, kept_tasks, leave_namespace
-from coord.core.tasks.queues.records import MAX_RETRIES_PER_MINUTE, Queue, Redrive, RetentionPolicy
+from coord.core.tasks.queues.records import (
+    MAX_RETRIES_PER_MINUTE,
+    Queue,
+    Redrive,
+    RetentionPolicy,
+    note_use,
+)
 from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
@@ -154,7 +160,9 @@ def _set_queue(ctx: Context, tables: TaskTables, command: SetQueue) -> Rejected 
     if command.events_topic is not None:
         _set_events_topic(ctx, tables, command, command.events_topic)
     set_order(ctx, tables, queue, _wanted_order(queue.order, command))
-    return Done(ctx.next_revision())
+    ctx.next_revision()
+    note_use(ctx, queue)
+    return Done(ctx.revision)
 
 
 def _wanted_order(order: Order, command: SetQueue) -> Order:
@@ -278,6 +286,7 @@ def _pause(ctx: Context, tables: TaskTables, command: PauseQueue) -> Rejected | 
     if not command.paused:
         note_resumed(tables, name)
     ctx.next_revision()
+    note_use(ctx, queue)
     if queue.ready:
         announce_ready(ctx, queue)
     return Done(ctx.revision)
@@ -416,15 +425,21 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
     if queue.ready.tenants is not None:
         remaining += queue.ready.tenants.clear(command.limit - deleted)
     if not remaining:
-        forget_reorder(tables, name)
-        queue.ready.close()
-        leave_namespace(tables, tables.queues.remove(name))
-        tables.declared.remove_idle(name)
-        forget_retries(tables, name)
-        tables.events.set_route(name, "", None)
-        forget_turns(tables.scheduling, name)
+        remove_queue(tables, queue)
         tables.history.queue_deleted(ctx, command.queue)
     return QueueDeleted(deleted, remaining, ctx.revision)
+
+
+def remove_queue(tables: TaskTables, queue: Queue) -> None:
+    """Remove an empty queue with its settings. Its run history stays."""
+    name = queue.name
+    forget_reorder(tables, name)
+    queue.ready.close()
+    leave_namespace(tables, tables.queues.remove(name))
+    tables.declared.remove_idle(name)
+    forget_retries(tables, name)
+    tables.events.set_route(name, "", None)
+    forget_turns(tables.scheduling, name)
 
 
 def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:

@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation, invariant
-from coord.core.base.levels import HEDGE_WINNER_LEVEL, QUOTAS_LEVEL
+from coord.core.base.levels import HEDGE_WINNER_LEVEL, IDLE_QUEUES_LEVEL, QUOTAS_LEVEL
 from coord.core.base.request import EventKind
 from coord.core.scheduling.needs import Strategy
 from coord.core.scheduling.versions import version_in
@@ -75,7 +75,7 @@ def enter_finished(
     task.mod_revision = ctx.next_revision()
     task.since_ms = ctx.now_ms
     task.finished_wall_ms = ctx.wall_ms
-    _count_end(queue, task)
+    _count_end(ctx, queue, task)
     if task.cache_key:
         tables.cache.task_ended(task)
     if tables.recorder is not None:
@@ -112,7 +112,9 @@ def enter_finished(
         forget(ctx, tables, next(iter(tables.finished)))
 
 
-def _count_end(queue: Queue, task: Task) -> None:
+def _count_end(ctx: Context, queue: Queue, task: Task) -> None:
+    if ctx.level >= IDLE_QUEUES_LEVEL:  # `note_use`, without a call
+        queue.used_ms, queue.used_revision = ctx.now_ms, ctx.revision
     state = task.state
     if state is COMPLETED:
         queue.completed_total += 1

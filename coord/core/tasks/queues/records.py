@@ -8,6 +8,8 @@ from enum import IntEnum
 from typing import Final
 
 from coord.common.records import dataclass
+from coord.core.base.context import Context
+from coord.core.base.levels import IDLE_QUEUES_LEVEL
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
@@ -104,7 +106,7 @@ class NamespaceUse:
 @dataclass(slots=True)
 class Queue:
     """A queue, created by the first command that submits to it or configures it. Its totals never
-    decrease."""
+    decrease, but `coord.core.idle_queues` may drop it."""
 
     name: Name
     paused: bool = False
@@ -125,6 +127,9 @@ class Queue:
     cache_hits_total: int = 0  # see `coord.core.cache`
     cache_misses_total: int = 0
     cache_clears: tuple[tuple[bytes, int], ...] = ()  # see `coord.core.tasks.cache.clears`
+    # When a task last ended, a worker left or an operator changed it; from level 14 on.
+    used_ms: int = 0
+    used_revision: int = 0
     # ---- derived
     plain: bool = True  # every task has its `rank_key`
     order_in_force: Order = PLAIN  # see there
@@ -159,6 +164,23 @@ class Queue:
         waiting = len(self.ready) + len(self.scheduled) + len(self.suspended)
         return waiting + len(self.claimed)
 
+    @property
+    def has_settings(self) -> bool:
+        """Whether a quota, a policy or the weight of a tenant differs from its default."""
+        policies = (self.policy, self.order, self.fairness_charge, self.placement)
+        tenants = self.ready.tenants
+        has_weights = tenants is not None and tenants.weighted > 0
+        return bool(self.quota_tasks or self.quota_bytes or has_weights or policies != _POLICIES)
+
+
+_POLICIES: Final = (RetentionPolicy.REFUSE, PLAIN, BY_COUNT, FIRST_COME)
+
+
+def note_use(ctx: Context, queue: Queue) -> None:
+    """Record that a queue, which comes from `edit`, is in use now."""
+    if ctx.level >= IDLE_QUEUES_LEVEL:
+        queue.used_ms, queue.used_revision = ctx.now_ms, ctx.revision
+
 
 @dataclass(slots=True)
 class QueueRetries:
@@ -175,6 +197,12 @@ _NO_SETTINGS: Final = (0, 0, int(RetentionPolicy.REFUSE), 0, False)
 
 
 def encode_queue(_: Name, q: Queue) -> Row:
+    """Encode a queue. Its last use ends the row, after None, which no other field can be."""
+    row = _queue_row(q)
+    return (*row, None, q.used_ms, q.used_revision) if q.used_revision else row
+
+
+def _queue_row(q: Queue) -> Row:
     row = (
         name_row(q.name),
         q.paused,
@@ -199,6 +227,9 @@ def encode_queue(_: Name, q: Queue) -> Row:
 
 def decode_queue(row: GivenRow) -> tuple[Name, Queue]:
     queue = Queue(name_in_row(row[0]), *row[1:8])
+    if row[-3] is None:
+        queue.used_ms, queue.used_revision = row[-2:]
+        row = row[:-3]
     if len(row) > 8:
         queue.quota_tasks, queue.quota_bytes, policy, queue.forgotten_early_total = row[8:12]
         queue.policy = RetentionPolicy(policy)

@@ -7,7 +7,10 @@ from collections.abc import Iterable
 from functools import partial
 
 from coord.core.base.access import Thing
+from coord.core.base.levels import IDLE_QUEUES_LEVEL
 from coord.core.domains import DOMAINS
+from coord.core.explain.counts import object_counts
+from coord.core.idle_queues.state import retention_ms
 from coord.core.state import State
 from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.node.codec.cluster import ClusterKind
@@ -19,7 +22,13 @@ from coord.node.runtime.state_quota import Usage, is_limited, remedy
 from coord.pb import cluster_pb2 as pb
 
 _PATH = "/coord.v1.Cluster/"
-_SHOWN_AS = {"kv": "keys", "auth": "access control", "children": "tasks", "journal": "tasks"}
+_SHOWN_AS = {
+    "kv": "keys",
+    "auth": "access control",
+    "children": "tasks",
+    "journal": "tasks",
+    "idle_queues": "tasks",
+}
 _WITH_VALUES = ("tasks", "workflows", "topics", "boards", "blobs")
 
 
@@ -35,6 +44,7 @@ class QuotaMethods:
         for name, kind in (
             ("Quota", ClusterKind.SET_QUOTA),
             ("DiskQuota", ClusterKind.SET_DISK_QUOTA),
+            ("IdleQueueRetention", ClusterKind.SET_IDLE_QUEUE_RETENTION),
         ):
             yield Method(f"{_PATH}Set{name}", partial(self.set, kind), needs=None, writes=True)
         yield Method(f"{_PATH}GetNamespaceQuota", self.get_namespace, needs=reads(Thing.CLUSTER))
@@ -47,7 +57,7 @@ class QuotaMethods:
         return self.answer().SerializeToString()
 
     async def set(self, kind: ClusterKind, call: Call) -> bytes:
-        """Set a quota. Repeating this changes nothing."""
+        """Change a setting. Repeating this changes nothing."""
         backend = self._backend
         command, request_id = backend.decode(kind, call)
         accepted(await backend.submit(kind, call, command, request_id))
@@ -73,12 +83,18 @@ class QuotaMethods:
         state = backend.state
         memory, disk = backend.quota.usage(state, backend.leadership.members.values())
         in_memory, on_disk = _used_by(state)
+        drops_queues = state.level >= IDLE_QUEUES_LEVEL
         return pb.QuotaResponse(
             bytes=memory.used_bytes,
             limit_bytes=memory.limit_bytes,
             alarm=memory.alarm or disk.alarm,
             automatic=memory.automatic,
             usage=[_message(memory, in_memory), _message(disk, on_disk)],
+            idle_queue_retention_ms=retention_ms(state.settings) if drops_queues else 0,
+            counts=[
+                pb.ObjectCount(kind=kind, count=count, limit=limit)
+                for kind, count, limit in object_counts(state)
+            ],
         )
 
 

@@ -1,0 +1,1 @@
+"""The removal of queues that nothing uses any more."""
