@@ -15,30 +15,45 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from coord.core.attachments.commands import WriteBlob
+from coord.core.auth.tokens import CreateToken, RevokeCertificate
+from coord.core.auth.users import PutUser
 from coord.core.base.levels import HIGHEST_LEVEL, QUOTAS_LEVEL
 from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
+from coord.core.boards.commands import WriteBoard
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import state_size
+from coord.core.history.commands import SetQueueHistory
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.sealing import SealJournals
 from coord.core.journal.state import EntryState
 from coord.core.kv.writes import KvCompact, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
+from coord.core.mailboxes.sending import SendMessage
+from coord.core.mailboxes.settings import SetMember
+from coord.core.schedules.commands import PutSchedule
+from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs
+from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks
-from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.queues import SetNamespaceQuota, SetQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.topics.commands import Publish, PutTopic
+from coord.core.topics.consuming import Subscribe
+from coord.core.topics.records import NewMessage
 from coord.core.waits.commands import WaitTask
 from coord.core.workflows.definitions.model import Approval, Definition, Node
 from coord.core.workflows.operations.definitions import PutDefinition
@@ -49,6 +64,10 @@ BATCH: Final = 100
 _LIMITED: Final = Needs(Demands(limits=(("l", 1),)))
 PAYLOAD_BYTES: Final = 100
 RESULT_BYTES: Final = 50
+_MANY: Final = 10_000_000
+_HIGH_LIMITS: Final = replace(
+    LIMITS, max_users=_MANY, max_revocations=_MANY, max_namespace_quotas=_MANY
+)
 ROOT: Final = Path(__file__).resolve().parents[2]
 
 
@@ -56,7 +75,7 @@ class Filler:
     """A state machine at the newest feature level, and the methods that fill it."""
 
     def __init__(self) -> None:
-        self.machine = Machine()
+        self.machine = Machine(limits=_HIGH_LIMITS)
         self.inventory = Inventory()
         self.now_ms = 0
         self.do(RaiseLevel(QUOTAS_LEVEL))
@@ -258,6 +277,48 @@ def _live_nodes(filler: Filler, at: int) -> None:
     filler.finish_chores()
 
 
+def _each(make: Callable[[str, str], Command]) -> Callable[[Filler, int], None]:
+    """Return a function that creates each object with one command. `make` receives a new name, and
+    an owner that is the same for a whole batch."""
+
+    def fill(filler: Filler, at: int) -> None:
+        if not at:
+            filler.do(RaiseLevel(HIGHEST_LEVEL))
+        for reply in filler.do(*[make(f"name-{at}-{one}", f"owner-{at}") for one in range(BATCH)]):
+            assert not isinstance(reply, Rejected), reply
+
+    return fill
+
+
+def _override(filler: Filler, at: int) -> None:
+    filler.do(RaiseLevel(HIGHEST_LEVEL), SetLimit(f"owner-{at}", budget=5, by="user"))
+    _each(lambda name, owner: SetKeyBudget(owner, name, 9))(filler, at)
+
+
+def _token(filler: Filler, at: int) -> None:
+    filler.do(RaiseLevel(HIGHEST_LEVEL), PutUser(f"owner-{at}"))
+    _each(lambda _, owner: CreateToken(os.urandom(32), owner))(filler, at)
+
+
+_SPEC: Final = TaskSpec("q", b"", type="t")
+_LASTING: Final[dict[str, Callable[[str, str], Command]]] = {
+    "exclusion": lambda name, _: SetQueueHistory(name, False),
+    "weight": lambda name, owner: SetQueue(owner, weights={name: 2}),
+    "limit": lambda name, _: SetLimit(name, slots=1),
+    "definition": lambda name, _: PutDefinition(Definition(name, (Node("n", _SPEC),)), b"", name),
+    "schedule": lambda name, _: PutSchedule(name, Timing(every_ms=3_600_000), _SPEC),
+    "topic": lambda name, _: PutTopic(name),
+    "subscription": lambda name, owner: Subscribe(owner, name, {}),
+    "message": lambda _, owner: Publish([NewMessage(owner, b"")]),
+    "mailbox": lambda name, _: SendMessage(name, "", "", b""),
+    "member": lambda name, owner: SetMember(owner, name),
+    "entry": lambda name, owner: WriteBoard(owner, "", name),
+    "blob": lambda name, _: WriteBlob(0, 0, name.encode(), True, name),
+    "quota": lambda name, _: SetNamespaceQuota(name, 1, 0),
+    "user": lambda name, _: PutUser(name),
+    "revocation": lambda *_: RevokeCertificate(os.urandom(8).hex().lstrip("0")),
+}
+
 KINDS: Final[dict[str, tuple[str, Callable[[Filler, int], None]]]] = {
     "pending": (f"pending task, payload of {PAYLOAD_BYTES} bytes", _pending),
     "claimed": ("the same, claimed", _claimed),
@@ -279,6 +340,9 @@ KINDS: Final[dict[str, tuple[str, Callable[[Filler, int], None]]]] = {
     "reply": ("kept reply of a put", _reply),
     "approval": ("workflow that waits for an approval, with its history", _approval),
     "node": ("node of a workflow with its task, ready, with its history", _live_nodes),
+    "override": ("override", _override),
+    "token": ("token", _token),
+    **{kind: (kind, _each(make)) for kind, make in _LASTING.items()},
 }
 
 

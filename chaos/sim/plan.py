@@ -194,6 +194,8 @@ PROFILES: dict[str, Profile] = {
                 (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("schedules", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
                 late=0.1, clients=1, storm_s=6.0, calm_s=7.0),
+        Profile("idle-queues", (*KILLS, *LINKS, *POWER, "transfer"), (60_000,), (15, 60), (1, 20),
+                late=0.1, clients=1, storm_s=5.0, calm_s=9.0, chunk_bytes=64 * 1024),
         Profile("quiet", ("transfer", "kill_leader", "kill_all", "power_cut_all"), (4_000,),
                 (8, 1_000_000), late=0.0, heal=0.0, clients=3, storm_s=24.0, gap_s=(4.0, 7.0)),
         Profile("sealing", (*KILLS, *LINKS, *POWER, "lose_value", "crash_in_gc", "transfer"),
@@ -392,6 +394,7 @@ def _level_of(seed: int, nodes: int, profile: Profile) -> int:
     rng = Random(f"level/{seed}/{nodes}")
     at_highest = profile.workflows or profile.name in (
         "controls",
+        "idle-queues",
         "mailboxes",
         "operators",
         "run-locks",

@@ -32,6 +32,7 @@ from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.controls import ControlsClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.half_open import HalfOpenClient
+from chaos.sim.workloads.idle_queues import QueueUsers
 from chaos.sim.workloads.mailboxes import MailboxClient, check_mailbox
 from chaos.sim.workloads.operators import OperatorClient, check_operators
 from chaos.sim.workloads.rules import Warden
@@ -134,6 +135,7 @@ class World:
             Warden(plan, self.clock, self, self.promises.credentials)
         self.keys = KeyClients(self) if plan.has("watches") else None
         self.schedules = Deployers(self) if plan.has("schedules") else None
+        self._queue_users = QueueUsers(self) if plan.has("idle-queues") else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
         self._handover = HandoverChecks(self) if plan.profile in SINGLE_FAULT else None
         self._timers = TimerChecks(self) if plan.profile == "quiet" else None
@@ -280,6 +282,8 @@ class World:
         self.bounds.check_state(self.invariants.machine.state)
         if self.schedules is not None:
             self.schedules.check()
+        if self._queue_users is not None:
+            self._queue_users.check()
         self.promises.check_history()
         if any(isinstance(client, TopicsClient) for client in self.clients):
             check_topic(self.promises.events, self.invariants.machine.state)

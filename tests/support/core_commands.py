@@ -6,6 +6,7 @@ from dataclasses import fields
 from typing import Any
 
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetQuota
+from coord.core.idle_queues.domain import SetIdleQueueRetention
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
@@ -293,6 +294,7 @@ BUILDERS: dict[str, Any] = {
         int(a["charge"]) if "charge" in a else None,
     ),
     "resume-cluster": lambda a: ResumeCluster(),
+    "keep-idle-queues": lambda a: SetIdleQueueRetention(int(a["for"])),
     "set-quota": lambda a: SetQuota(int(a["bytes"])),
     "raise": lambda a: RaiseLevel(int(a["level"])),
 }

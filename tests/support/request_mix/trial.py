@@ -43,8 +43,15 @@ _RESTART_EVERY = 30
 _EPOCH_MS = 1_800_000_000_000
 _DAY_MS = 86_400_000
 _PAUSES_MS = {1: 84, 1_500: 12, 40_000: 3, 400_000: 1, 15 * _DAY_MS: 0.1}  # with their weights
-# Under these limits, requests arrive while background jobs and timers are behind.
-_BUSY = replace(LIMITS, max_expiries_per_batch=4, max_workflow_steps=4, max_redriven_at_once=1)
+# Under these limits, requests arrive while background jobs and timers are behind, and every idle
+# queue is dropped.
+_BUSY = replace(
+    LIMITS,
+    max_expiries_per_batch=4,
+    max_workflow_steps=4,
+    max_redriven_at_once=1,
+    max_idle_queues=0,
+)
 # Caches and indexes inside records, which may differ after a restart.
 _DERIVED = {
     "definitions.certain",

@@ -18,6 +18,8 @@ from coord.client.cluster_types import (
     FeatureLevel,
     NamespaceQuota,
     NodeDiagnosis,
+    ObjectCount,
+    Quota,
     ResourceUsage,
 )
 from coord.client.diagnosis.split_brain import Comparison, History
@@ -118,6 +120,14 @@ FAULTS = [
         WARNING,
         "token k1",
         evidence(tokens=[token(1), token(1, id="child", created_unix_ms=NOW)]),
+    ),
+    (
+        "objects",
+        WARNING,
+        "keys of one board: 8,000 of at most 10,000",
+        evidence(
+            counts=[ObjectCount("queues", 79, 100), ObjectCount("keys_of_one_board", 8_000, 10_000)]
+        ),
     ),
     ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("releases", WARNING, "such as t7", evidence(unserved=[Unserved("ab", "q", "t7")])),
@@ -303,6 +313,7 @@ def answering(cli: Cli, given: Evidence) -> None:
         "cluster.diagnose": [replace(one, ca_expires_unix_ms=1 << 45) for one in given.measured],
         "cluster.level": given.level,
         "cluster.namespace_quota": given.namespace,
+        "cluster.quota": Quota(1, 2, False, False, counts=given.counts),
         "queues.list": given.queues,
         "topics.get": NotFoundError("no such topic", "TOPIC_NOT_FOUND"),
         "topics.list": [],
@@ -338,6 +349,12 @@ def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
     cli.client.replies["cluster.diagnose"] = UnimplementedError("no such method", "UNIMPLEMENTED")
     assert "clock skew not checked: the nodes run an older release" in cli("doctor").out
     assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
+
+    answering(cli, evidence(counts=[ObjectCount("queues", 9, 10)]))
+    result = cli("doctor", "--strict")
+    assert (result.code, "queues: 9 of at most 10" in result.out) == (0, True)
+    cli.client.replies["cluster.quota"] = PermissionDeniedError("denied", "PERMISSION_DENIED")
+    assert "object counts not checked: permission denied" in cli("doctor").out
 
     answering(cli, evidence({"role": "learner"}))
     assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)

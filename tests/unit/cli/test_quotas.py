@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -127,6 +128,8 @@ def test_the_quota_is_shown(cli: Cli) -> None:
         "alarm": True,
         "automatic": True,
         "usage": {},
+        "idle_queue_retention_ms": 0,
+        "counts": [],
     }
     shown = cli("quota", "show").out
     assert "1.5 GiB" in shown
@@ -139,6 +142,14 @@ def test_the_quota_is_shown(cli: Cli) -> None:
 def test_the_quota_is_set(cli: Cli, text: str, size: int) -> None:
     cli.client.replies["cluster.set_quota"] = lambda limit: Quota(1, limit, False, False)
     assert cli("quota", "set", text, "-o", "json").json["limit_bytes"] == size
+
+
+def test_the_retention_of_idle_queues_is_set(cli: Cli) -> None:
+    cli.client.replies["cluster.set_idle_queue_retention"] = lambda retention_ms: Quota(
+        1, 2, False, False, (), retention_ms
+    )
+    assert cli("quota", "idle-queues", "5s", "-o", "json").json["idle_queue_retention_ms"] == 5_000
+    assert re.search(r"idle queues kept for:? +2 ?h", cli("quota", "idle-queues", "2h").out)
 
 
 def test_the_quota_of_a_namespace_is_shown_and_set(cli: Cli) -> None:

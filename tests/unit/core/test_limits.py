@@ -56,6 +56,7 @@ from tests.support.sized_requests import REQUESTS as OTHER_REQUESTS
 from tests.support.topic_limits import TOPIC_REQUESTS, TOPIC_STATES
 from tests.support.type_catalogs import CATALOG_LIMITS
 from tests.support.workflow_limits import WORKFLOW_REQUESTS, WORKFLOW_STATES
+from tests.unit.core.test_idle_queues import keeps_the_most_recently_used
 from tests.unit.core.test_step_inputs import input_bytes
 
 REQUESTS = {**OTHER_REQUESTS, **TOPIC_REQUESTS, **WORKFLOW_REQUESTS}
@@ -536,6 +537,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_answer_bytes": bytes_of_one_answer,
     "max_tasks": kept_tasks,
     "max_queues": queues,
+    "max_idle_queues": keeps_the_most_recently_used,
     "max_history_erasures": history_erasures,
     "max_limits": named_limits,
     "max_schedules": schedules,
