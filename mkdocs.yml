@@ -99,6 +99,7 @@ nav:
       - operations/access-control.md
       - operations/isolation.md
       - operations/quotas.md
+      - operations/stored-data.md
       - operations/backup.md
       - operations/performance.md
       - operations/capacity.md

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from coord.core.attachments.commands import WriteBlob
 from coord.core.auth.tokens import CreateToken, RevokeCertificate
-from coord.core.auth.users import PutUser
+from coord.core.auth.users import PutRole, PutUser
 from coord.core.base.levels import HIGHEST_LEVEL, QUOTAS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
@@ -66,7 +66,7 @@ PAYLOAD_BYTES: Final = 100
 RESULT_BYTES: Final = 50
 _MANY: Final = 10_000_000
 _HIGH_LIMITS: Final = replace(
-    LIMITS, max_users=_MANY, max_revocations=_MANY, max_namespace_quotas=_MANY
+    LIMITS, max_users=_MANY, max_roles=_MANY, max_revocations=_MANY, max_namespace_quotas=_MANY
 )
 ROOT: Final = Path(__file__).resolve().parents[2]
 
@@ -295,6 +295,16 @@ def _override(filler: Filler, at: int) -> None:
     _each(lambda name, owner: SetKeyBudget(owner, name, 9))(filler, at)
 
 
+def _spent_key(filler: Filler, at: int) -> None:
+    if not at:
+        filler.do(RaiseLevel(HIGHEST_LEVEL), SetLimit("l", budget=5, by="user"))
+    labels = [{"user": f"user-{at}-{one}"} for one in range(BATCH)]
+    specs = [TaskSpec("q", b"", needs=_LIMITED, labels=one, retention_ms=1) for one in labels]
+    filler.do(SubmitTasks(specs))
+    filler.complete()
+    filler.do()
+
+
 def _token(filler: Filler, at: int) -> None:
     filler.do(RaiseLevel(HIGHEST_LEVEL), PutUser(f"owner-{at}"))
     _each(lambda _, owner: CreateToken(os.urandom(32), owner))(filler, at)
@@ -315,6 +325,7 @@ _LASTING: Final[dict[str, Callable[[str, str], Command]]] = {
     "entry": lambda name, owner: WriteBoard(owner, "", name),
     "blob": lambda name, _: WriteBlob(0, 0, name.encode(), True, name),
     "quota": lambda name, _: SetNamespaceQuota(name, 1, 0),
+    "role": lambda name, _: PutRole(name, ()),
     "user": lambda name, _: PutUser(name),
     "revocation": lambda *_: RevokeCertificate(os.urandom(8).hex().lstrip("0")),
 }
@@ -340,7 +351,8 @@ KINDS: Final[dict[str, tuple[str, Callable[[Filler, int], None]]]] = {
     "reply": ("kept reply of a put", _reply),
     "approval": ("workflow that waits for an approval, with its history", _approval),
     "node": ("node of a workflow with its task, ready, with its history", _live_nodes),
-    "override": ("override", _override),
+    "spending": ("spending of one key of a budget", _spent_key),
+    "override": ("budget override", _override),
     "token": ("token", _token),
     **{kind: (kind, _each(make)) for kind, make in _LASTING.items()},
 }
