@@ -33,7 +33,7 @@ WITHOUT_UNIT = re.compile("timeout|deadline|debounce|delay|duration|interval|per
 RESULTS = re.compile(
     r"\w+(Info|Status|Stats|Lease)|(Claimed|Ending)?Task|(Topic|Subscription)Settings|ActivityPoint"
     "|Blocker|Delivery|Handover|ItemResult|LimitKey|LockGrant|LockHolder|Manifest|NodeDiagnosis"
-    "|Schedule|TaskExplanation|Watch|WorkerLoad|Cost|ModelCall"
+    "|Schedule|TaskExplanation|Watch|WorkerLoad|Cost|ModelCall|Quota"
 )
 # Their fields are read as integers. tests/unit/agentnode/sdk/test_durations.py covers them.
 CONVERTING = {"TaskSpec", "WorkerConfig"}

@@ -26,6 +26,6 @@ async def test_whatever_names_a_dropped_queue_still_works():
 
         with pytest.raises(NotFoundError):
             await client.queues.get("old")
-        assert [run.task_id for run in await client.history.list(queue="old")] == [task_id]
+        assert [run.id for run in (await client.history.list(queue="old")).runs] == [task_id]
         assert [task.payload for task in await waiting] == [b"due"]
         assert (await client.queues.get("old")).submitted_total == 1
