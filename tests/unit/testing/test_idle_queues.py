@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from coord.client import NotFoundError, TaskSpec
+from coord.client import NotFoundError, ObjectCount, TaskSpec
 from coord.testing import LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -18,12 +18,13 @@ async def test_whatever_names_a_dropped_queue_still_works():
         assert quota.idle_queue_retention_ms == 3_600_000
         task_id = (await client.tasks.submit("old", b"x")).task_id
         await client.tasks.complete((await client.tasks.claim(["old"]))[0], b"done")
-        await client.schedules.put("daily", task=TaskSpec("old", b"due"), every_ms=86_400_000)
+        await client.schedules.put("later", task=TaskSpec("old", b"due"), every_ms=43_200_000)
         await asyncio.gather(*[client.queues.configure(f"q{number}") for number in range(1_000)])
         waiting = asyncio.ensure_future(client.tasks.claim(["old"], wait_ms=86_400_000))
 
         await cluster.advance(hours=2)
 
+        assert ObjectCount("queues", 1_000, 100_000) in (await client.cluster.quota()).counts
         with pytest.raises(NotFoundError):
             await client.queues.get("old")
         assert [run.id for run in (await client.history.list(queue="old")).runs] == [task_id]

@@ -54,14 +54,14 @@ class QuotaMethods:
         """Return the quota and its current use."""
         call.parse(pb.GetQuotaRequest)
         await self._backend.read(call)
-        return self.answer().SerializeToString()
+        return self._answer_with_counts()
 
     async def set(self, kind: ClusterKind, call: Call) -> bytes:
         """Change a setting. Repeating this changes nothing."""
         backend = self._backend
         command, request_id = backend.decode(kind, call)
         accepted(await backend.submit(kind, call, command, request_id))
-        return self.answer().SerializeToString()
+        return self._answer_with_counts()
 
     async def set_namespace(self, call: Call) -> bytes:
         """Set the quota of a namespace."""
@@ -77,6 +77,13 @@ class QuotaMethods:
         state = await self._backend.read(call)
         return namespace_quota_message(state, request.namespace).SerializeToString()
 
+    def _answer_with_counts(self) -> bytes:
+        """The cluster's status has no counts, because every client asks for it."""
+        answer = self.answer()
+        for kind, count, limit in object_counts(self._backend.state):
+            answer.counts.add(kind=kind, count=count, limit=limit)
+        return answer.SerializeToString()
+
     def answer(self) -> pb.QuotaResponse:
         """Return the quota as this node sees it."""
         backend = self._backend
@@ -91,10 +98,6 @@ class QuotaMethods:
             automatic=memory.automatic,
             usage=[_message(memory, in_memory), _message(disk, on_disk)],
             idle_queue_retention_ms=retention_ms(state.settings) if drops_queues else 0,
-            counts=[
-                pb.ObjectCount(kind=kind, count=count, limit=limit)
-                for kind, count, limit in object_counts(state)
-            ],
         )
 
 
