@@ -37,6 +37,10 @@ PROMISES: Final = {
     "a spared majority goes on": "While a fault leaves a majority alone, writes are kept out for "
     "a bounded time only.",
     "faulty disks are noticed": "A node whose disk failed or was damaged stops and says why.",
+    "holders match": "In the end, the store has exactly the grants and waiters that the code of "
+    "long-lived clients has.",
+    "no valid call rejected": "A fault never causes an error that tells such a client not to "
+    "retry a valid call.",
     "founders replaced": "Every member is replaced by a new node, despite kills and lost disks.",
     "no lease lost": "If half-open connections are the only fault, no agent loses a lease.",
     "available": "Writes succeed in the share of the time that was asked for.",

@@ -20,6 +20,7 @@ from chaos.run.application_checks import application_checks
 from chaos.run.faults import Fault
 from chaos.run.runner import DeployedRecord, RunRecord
 from chaos.run.schedule import replaces_members
+from chaos.run.services import ACCOMPANIED
 from chaos.run.settle import WRITE_WITHIN_S
 from chaos.run.throughput import throughput_shares
 from chaos.testbed.commands import with_last_line
@@ -118,6 +119,8 @@ def _of_local(record: RunRecord) -> dict[str, CheckResult]:
         "a spared majority goes on": _in_time(record, _majority_goes_on(record)),
         "no lease lost": _in_time(record, _no_lease_lost(record)),
         "faulty disks are noticed": _faulty_disks_noticed(record),
+        "holders match": record.holders,
+        "no valid call rejected": record.rejections,
     }
     if replaces_members(record.options.specs):
         promises["founders replaced"] = _in_time(record, _founders_replaced(record))
@@ -175,6 +178,8 @@ def _untested(record: RunRecord) -> Iterator[str]:
         yield "no lease lost"
     if not kinds & {FailingSyncs.name, Damage.name}:
         yield "faulty disks are noticed"
+    if ACCOMPANIED.isdisjoint(record.options.workloads):
+        yield from ("holders match", "no valid call rejected")
 
 
 def count(events: list[HistoryEvent]) -> dict[str, int]:

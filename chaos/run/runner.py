@@ -10,11 +10,13 @@ import asyncio
 import contextlib
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TextIO
 
 from chaos.about import about_now
+from chaos.checkers.holders import check_rejections
+from chaos.checkers.result import CheckResult
 from chaos.histories.history import HistoryEvent
 from chaos.histories.lateness import Lateness, Sleeper
 from chaos.histories.recorder import HungCall, Recorder
@@ -22,6 +24,7 @@ from chaos.run.application import Application, ApplicationOptions, ApplicationRe
 from chaos.run.faults import Fault, FaultDriver, FaultSource
 from chaos.run.probe import Probe
 from chaos.run.schedule import Spec, needs_of, plan, replaces_members, settings_for, steered
+from chaos.run.services import ACCOMPANIED, Services
 from chaos.run.settle import CheckedAfter, read_final_state, settle
 from chaos.testbed.cluster import ClusterUnderTest, to_the_end
 from chaos.testbed.disk_image import DISK_IMAGES
@@ -101,6 +104,9 @@ class RunRecord:
     about: Mapping[str, str] = field(default_factory=dict)
     application: ApplicationRecord | None = None
     deployed: DeployedRecord | None = None
+    # The verdicts on `Services`. They are trivially valid if the run had none.
+    holders: CheckResult = field(default_factory=lambda: CheckResult(True))
+    rejections: CheckResult = field(default_factory=lambda: CheckResult(True))
 
 
 class Run:
@@ -119,6 +125,7 @@ class Run:
         self.load_ns = (0, 0)
         self._on_tick = on_tick
         self._about: dict[str, str] = {}
+        self._services: Services | None = None
         self._workloads = [
             WORKLOADS[name](options.workload, options.seed) for name in options.workloads
         ]
@@ -176,8 +183,13 @@ class Run:
         for workload in self._workloads:
             await workload.prepare(around)
         await cluster.until_agents_serve()
+        verdicts: dict[str, Any] = {}
         with Sleeper() as sleeper:
             async with contextlib.AsyncExitStack() as stack:
+                if ACCOMPANIED.intersection(options.workloads):
+                    rate = options.workload.rate
+                    self._services = Services(self._connect, around, rate, options.seed)
+                    await stack.enter_async_context(self._services.connected())
                 if self.application is not None:
                     await stack.enter_async_context(
                         _in_background(self.application.watch(recorder.now_ns))
@@ -187,6 +199,9 @@ class Run:
                 await cluster.heal()
                 healed_ns = recorder.now_ns()
                 write_ms = await self._read_final_state(around)
+                if self._services is not None:
+                    verdicts["holders"] = await self._services.compare()
+                    verdicts["rejections"] = check_rejections(self._services.ledger)
                 if self.application is not None:
                     self.phase = "finishing the runs"
                     await self.application.finish(
@@ -195,7 +210,7 @@ class Run:
                     self.phase = "stopping"
                     await cluster.workers.down()  # or the nodes might never be at one index
             after = await settle(cluster, recorder, healed_ns, write_ms)
-        return self._record(after, sleeper.so_far)
+        return replace(self._record(after, sleeper.so_far), **verdicts)
 
     async def _read_final_state(self, around: Surroundings) -> float | None:
         client = self._client("after", use_session=False)
@@ -277,6 +292,8 @@ class Run:
             group.create_task(self.probe.run(around))
             for workload in self._workloads:
                 group.create_task(workload.run(around))
+            if self._services is not None:
+                group.create_task(self._services.run())
 
     def _connect(self, name: str, **options: object) -> Client:
         workload = self.options.workload
