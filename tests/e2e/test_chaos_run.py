@@ -73,25 +73,29 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
             "--workload",
             "cas-register,tasks,locks,limits",
             "--nemesis",
-            "kill:leader,partition,pause",
+            "kill:leader,partition,pause,kill-all,restart:all",
         ),
-        *("--duration", "6", "--quiet", "0.5:1", "--seed", "5", "--secure"),
+        *("--faults", "5", "--hold", "1:1.5", "--quiet", "0.5:1", "--seed", "11", "--secure"),
     )
     code, printed = run.wait()
     assert code == 0, printed
     results = run.results()
-    assert (results["valid"], results["seed"]) == (True, 5)
+    assert (results["valid"], results["seed"]) == (True, 11)
     assert set(results["workloads"]) == {"cas-register", "tasks", "locks", "limits"}
     for figures in results["workloads"].values():
         assert figures["valid"] is True
         assert figures["ops"] == figures["ok"] + figures["fail"] + figures["info"]
         assert figures["ok"] > 5
-    assert results["faults"]
+    # With this seed, the faults that stop all nodes come last, so no other hits a starting node.
+    assert [fault["name"] for fault in results["faults"][3:]] == ["kill-all:all", "restart:all"]
     for fault in results["faults"]:
         assert fault["name"].split(":")[0] in NEMESES
         assert 0 < fault["start_ns"] <= fault["end_ns"]
     assert results["longest_write_gap_ms"] > 0
-    assert "--seed 5" in printed
+    holders = results["promises"]["holders match"]
+    assert (holders["valid"], holders["held"], holders["waiting"]) == (True, 4, 4)
+    assert results["promises"]["no valid call rejected"]["failed"] > 0
+    assert "--seed 11" in printed
     assert "--secure" in results["replay"]
     assert sorted(path.name for path in (run.out / "logs").iterdir()) == [
         "n1.log",
@@ -101,7 +105,7 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     report = (run.out / "report.html").read_text(encoding="utf-8")
     assert report.count("<svg") >= 4
     assert "http://" not in report.replace("http://www.w3.org", "")
-    assert "--seed 5" in report
+    assert "--seed 11" in report
     again = CliRunner().invoke(app, ["check", str(run.history), "--model", "queue"])
     assert (again.exit_code, "verdict: valid" in again.stdout) == (0, True)
     assert run.nothing_is_left()

@@ -12,6 +12,7 @@ import pytest
 from rich.console import Console
 
 from chaos.about import about_now
+from chaos.checkers.result import CheckResult
 from chaos.histories.history import NEMESIS, EventType, HistoryEvent
 from chaos.histories.lateness import Lateness
 from chaos.histories.recorder import HungCall
@@ -170,6 +171,18 @@ def test_every_broken_promise_makes_the_run_invalid(
     judgement = judge(record)
     assert judgement.valid is False
     assert [n for n, result in judgement.promises.items() if not result.valid] == [promise]
+
+
+@pytest.mark.parametrize(
+    ("field", "promise"), [("holders", "holders match"), ("rejections", "no valid call rejected")]
+)
+def test_long_lived_clients_are_judged(record: RunRecord, field: str, promise: str) -> None:
+    assert promise not in judge(record).checked
+    record.options = replace(record.options, workloads=("register", "locks"))
+    assert promise in judge(record).checked
+    setattr(record, field, CheckResult(False, ("lock a: leaked",)))
+    judgement = judge(record)
+    assert (judgement.valid, judgement.promises[promise].anomalies) == (False, ("lock a: leaked",))
 
 
 def test_the_report_is_one_file_with_everything_in_it(record: RunRecord, tmp_path: Path) -> None:
