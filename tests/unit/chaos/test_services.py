@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any
 
 import pytest
 
@@ -20,7 +21,7 @@ from coord.testing import LocalCluster
 STANDING = "service/standing"
 
 
-def connect(name: str, **options) -> Client:
+def connect(name: str, **options: Any) -> Client:
     return Client(name=name, **options)
 
 
@@ -59,7 +60,7 @@ async def test_the_client_leaves_nothing_behind_in_outages(seed: int) -> None:
 
 @pytest.mark.slow
 async def test_a_release_that_is_never_repeated_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def release(*_, **__) -> None:
+    async def release(*_: object, **__: object) -> None:
         raise UnavailableError("connection refused", "UNREACHABLE", retryable=True)
 
     monkeypatch.setattr(Locks, "release", release)
@@ -114,10 +115,7 @@ async def test_an_unreachable_store_yields_no_verdict() -> None:
 @pytest.mark.parametrize(
     ("reason", "valid"),
     [
-        *(
-            (one, True)
-            for one in ("NO_LEADER", "SHUTTING_DOWN", "OUTCOME_UNKNOWN", "QUOTA_EXCEEDED")
-        ),
+        *((one, True) for one in ("NO_LEADER", "SHUTTING_DOWN", "INTERNAL", "QUOTA_EXCEEDED")),
         *((one, False) for one in ("LEVEL_TOO_LOW", "SESSION_NOT_FOUND", "STALE_FENCING_TOKEN")),
     ],
 )
