@@ -35,6 +35,7 @@ _LONG_MS: Final = 20_000
 _POLL_S: Final = 0.25
 _LOOPS_PER_SCENARIO: Final = 2
 _CALLS_PER_SCENARIO: Final = 3  # roughly
+_CROWD: Final = 100  # the parties of the standing barrier, which must never open
 _HOLDER: Final = "service"
 
 _EXCLUSIVE: Final = ("lock", "semaphore", "election")
@@ -88,10 +89,7 @@ class Services:
                 grant = await acquire(resource.name, holder=_HOLDER, timeout_ms=_LONG_MS)
                 assert grant is not None, "the cluster is new, so the name is free"
                 self.ledger.tokens[resource] = grant.fencing_token
-            waits = [
-                asyncio.create_task(self._wait(self._rival, _standing(kind), _DAY_MS, parties=100))
-                for kind in _QUEUED
-            ]
+            waits = [asyncio.create_task(self._keep_waiting(_standing(kind))) for kind in _QUEUED]
             try:
                 yield
             finally:
@@ -172,7 +170,7 @@ class Services:
             await self._release(new, grant, _SHORT_MS)
         await self._acquire(held, cancel_s=self._instant_s())
         queued, cancel_s = _standing(self._rng.choice(_QUEUED)), self._rng.uniform(0, 1)
-        await self._wait(self._rival, queued, _DAY_MS, parties=100, cancel_s=cancel_s)
+        await self._wait(self._rival, queued, _DAY_MS, parties=_CROWD, cancel_s=cancel_s)
 
     async def _acquire_again(self) -> None:
         """Hold one name twice as the same holder. If the cleanup of the first grant releases the
@@ -190,6 +188,11 @@ class Services:
             await self._wait(self._owner, resource, 500)
 
     # Calls
+
+    async def _keep_waiting(self, resource: Resource) -> None:
+        while True:
+            await self._wait(self._rival, resource, _DAY_MS, parties=_CROWD)
+            await asyncio.sleep(_POLL_S)  # a full disk ends the wait with an error
 
     async def _hold(self, resource: Resource) -> None:
         if (grant := await self._acquire(resource)) is not None:
