@@ -5,10 +5,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import time
+from contextlib import ExitStack
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -24,6 +26,8 @@ from chaos.run.matrix import Cell, order
 from chaos.testbed.agents import QUEUE
 from chaos.testbed.netns import NamespaceNetwork
 from chaos.workloads import WORKLOADS
+from scripts.lib.mutate.mutants import MUTANTS
+from scripts.lib.mutate.tree import copied
 from tests.support.chaos_clusters import node_processes
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -33,13 +37,13 @@ ROOT = Path(__file__).resolve().parents[2]
 class ChaosRun:
     """`chaos run` as a process of its own, with temporary files where they can be counted."""
 
-    def __init__(self, tmp_path: Path, *arguments: str) -> None:
+    def __init__(self, tmp_path: Path, *arguments: str, root: Path = ROOT) -> None:
         self.out, self.temporary = tmp_path / "out", tmp_path / "tmp"
         self.history = self.out / "history.jsonl"
         self.temporary.mkdir()
         self.process = subprocess.Popen(
             [sys.executable, "-m", "chaos", "run", "--out", str(self.out), *arguments],
-            cwd=ROOT,
+            cwd=root,
             env={**os.environ, "TMPDIR": str(self.temporary)},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -323,3 +327,45 @@ def test_half_open_connections_lose_no_lease(
     _, printed = run.wait()
     promise = run.results()["promises"]["no lease lost"]
     assert any("lost a lease" in line for line in promise["anomalies"]) is planted, printed
+
+
+# For each bug: its mutants, and patterns for the anomalies that it must cause.
+OUTAGE_BUGS = {
+    "release": (
+        {"failed-release-is-forgotten"},
+        [r"does not hold it \(release failed", r"does not hold it \(block was cancelled"],
+    ),
+    "waiter": (
+        {"waiter-stays-after-a-definite-error"},
+        [r"grant for service-rival#\d+, .* \(wait failed"],
+    ),
+    "replay": (
+        {
+            "a-replaying-node-serves-calls",
+            "a-new-leader-serves-before-it-has-applied-its-first-entry",
+        },
+        ["failed with LEVEL_TOO_LOW"],
+    ),
+}
+
+
+def test_the_mutants_for_outages_exist() -> None:
+    planted = {name for names, _ in OUTAGE_BUGS.values() for name in names}
+    assert planted <= {one.name for one in MUTANTS}
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("bug", OUTAGE_BUGS)
+def test_a_bug_that_needs_an_outage_is_caught(tmp_path: Path, bug: str) -> None:
+    names, patterns = OUTAGE_BUGS[bug]
+    options = "--workload locks --nemesis kill-all,restart:all --faults 6 --quiet 3:4 --seed 1"
+    with copied(ROOT) as tree, ExitStack() as stack:
+        for mutant in (one for one in MUTANTS if one.name in names):
+            stack.enter_context(tree.with_mutant(mutant))
+        run = ChaosRun(tmp_path, *options.split(), root=tree.root)
+        code, printed = run.wait(250)
+    assert code == 1, printed
+    lines = [line for one in run.results()["promises"].values() for line in one["anomalies"]]
+    for pattern in patterns:
+        assert any(re.search(pattern, line) for line in lines), printed
