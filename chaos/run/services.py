@@ -159,7 +159,7 @@ class Services:
         that was left in the queue becomes a grant."""
         resource = self._new(_EXCLUSIVE)
         if (grant := await self._acquire(resource)) is not None:
-            await self._wait(self._rival, resource, self._rng.randint(500, 1_500))
+            await self._wait(self._rival, resource, self._rng.randint(1_000, 2_000))
             await self._release(resource, grant, _LONG_MS)
 
     async def _cancel_call(self) -> None:

@@ -329,17 +329,20 @@ def test_half_open_connections_lose_no_lease(
     assert any("lost a lease" in line for line in promise["anomalies"]) is planted, printed
 
 
-# For each bug: its mutants, and patterns for the anomalies that it must cause.
+# For each bug: the fault, the mutants, and patterns for the anomalies that it must cause.
 OUTAGE_BUGS = {
     "release": (
+        "kill-all",
         {"failed-release-is-forgotten"},
         [r"does not hold it \(release failed", r"does not hold it \(block was cancelled"],
     ),
     "waiter": (
+        "restart:all",
         {"waiter-stays-after-a-definite-error"},
         [r"grant for service-rival#\d+, .* \(wait failed"],
     ),
     "replay": (
+        "kill-all,restart:all",
         {
             "a-replaying-node-serves-calls",
             "a-new-leader-serves-before-it-has-applied-its-first-entry",
@@ -350,7 +353,7 @@ OUTAGE_BUGS = {
 
 
 def test_the_mutants_for_outages_exist() -> None:
-    planted = {name for names, _ in OUTAGE_BUGS.values() for name in names}
+    planted = {name for _, names, _ in OUTAGE_BUGS.values() for name in names}
     assert planted <= {one.name for one in MUTANTS}
 
 
@@ -358,8 +361,8 @@ def test_the_mutants_for_outages_exist() -> None:
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("bug", OUTAGE_BUGS)
 def test_a_bug_that_needs_an_outage_is_caught(tmp_path: Path, bug: str) -> None:
-    names, patterns = OUTAGE_BUGS[bug]
-    options = "--workload locks --nemesis kill-all,restart:all --faults 6 --quiet 3:4 --seed 1"
+    nemesis, names, patterns = OUTAGE_BUGS[bug]
+    options = f"--workload locks --nemesis {nemesis} --faults 6 --quiet 3:4 --seed 1"
     with copied(ROOT) as tree, ExitStack() as stack:
         for mutant in (one for one in MUTANTS if one.name in names):
             stack.enter_context(tree.with_mutant(mutant))

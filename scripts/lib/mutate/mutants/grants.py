@@ -82,7 +82,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "waiter-stays-after-a-definite-error",
         _CONTENDERS,
         "except BaseException:\n            self.in_doubt = True",
-        "except (IndefiniteError, asyncio.CancelledError):\n            self.in_doubt = True",
+        "except BaseException as error:\n"
+        "            self.in_doubt |= method is RELEASE_LOCK or not getattr(error, 'definite', 0)",
         _CLEANUP,
     ),
     mutant(
