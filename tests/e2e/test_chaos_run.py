@@ -70,6 +70,7 @@ class ChaosRun:
         return not node_processes(str(self.temporary)) and not list(self.temporary.iterdir())
 
 
+@pytest.mark.timeout(300)
 def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
@@ -80,8 +81,9 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
             "kill:leader,partition,pause,kill-all,restart:all",
         ),
         *("--faults", "5", "--hold", "1:1.5", "--quiet", "0.5:1", "--seed", "11", "--secure"),
+        *("--duration", "150"),
     )
-    code, printed = run.wait()
+    code, printed = run.wait(280)
     assert code == 0, printed
     results = run.results()
     assert (results["valid"], results["seed"]) == (True, 11)
@@ -360,12 +362,15 @@ def test_the_mutants_for_outages_exist() -> None:
 @pytest.mark.long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("bug", OUTAGE_BUGS)
-def test_a_bug_that_needs_an_outage_is_caught(tmp_path: Path, bug: str) -> None:
+def test_a_bug_that_needs_an_outage_is_caught(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bug: str
+) -> None:
     nemesis, names, patterns = OUTAGE_BUGS[bug]
     options = f"--workload locks --nemesis {nemesis} --faults 6 --quiet 3:4 --seed 1"
     with copied(ROOT) as tree, ExitStack() as stack:
         for mutant in (one for one in MUTANTS if one.name in names):
             stack.enter_context(tree.with_mutant(mutant))
+        monkeypatch.setenv("PYTHONPATH", str(tree.root))  # for the nodes
         run = ChaosRun(tmp_path, *options.split(), root=tree.root)
         code, printed = run.wait(250)
     assert code == 1, printed
