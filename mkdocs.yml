@@ -99,7 +99,9 @@ nav:
       - operations/access-control.md
       - operations/isolation.md
       - operations/quotas.md
+      - operations/stored-data.md
       - operations/backup.md
+      - operations/backup-forks.md
       - operations/performance.md
       - operations/capacity.md
       - operations/degraded-nodes.md

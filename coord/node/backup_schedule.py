@@ -31,7 +31,7 @@ from coord.node.rpc.services.backups import backup_parts
 from coord.node.rpc.services.context import Backend
 from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
-from coord.replication.port import NotLeaderError, ReplicationError
+from coord.replication.port import CLOCK_ALARM, NotLeaderError, ReplicationError
 from coord.storage.backup.ancestry import branch_of
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
@@ -42,7 +42,9 @@ from coord.storage.backup.store import BackupStore
 
 _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000
-_HAND_OVER_AGAIN_S: Final = 30.0
+_HAND_OVER_PAUSES_S: Final = 30.0, 3_600.0  # the first and the longest: every clock may be wrong
+# S3's error code. It also shows a wrong clock that no majority of the voters can overrule.
+_S3_REJECTS_TIME: Final = "RequestTimeTooSkewed"
 # A completed slot that lies further ahead than this came from a wrong clock.
 _MAX_CLOCK_SKEW_MS: Final = 600_000
 _LEVEL_TOO_LOW: Final = (
@@ -100,10 +102,7 @@ class BackupSchedule:
     async def step(self) -> None:
         """Take the backup that is due on this node, if any, and report the outcome."""
         state, loop = self._backend.state, asyncio.get_running_loop()
-        if backups_of(state).slot_unix_ms != self._done_at_failure:
-            self._clear()  # some leader has completed a backup since
-        if backups_of(state).slot_unix_ms != self._backend.backups.unencrypted_slot_ms:
-            self._backend.backups.unencrypted_slot_ms = 0
+        self._drop_outdated_alarms()
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
             self._history.reset()
@@ -127,23 +126,29 @@ class BackupSchedule:
                 if problem:
                     self._report(problem)
 
+    def _drop_outdated_alarms(self) -> None:
+        """Some leader may have completed a backup since they were raised."""
+        done, activity = backups_of(self._backend.state).slot_unix_ms, self._backend.backups
+        if done != self._done_at_failure:
+            self._clear()
+        if done != activity.unencrypted_slot_ms:
+            activity.unencrypted_slot_ms = 0
+
     async def _hand_over_if_clock_is_wrong(self) -> None:
         """A store checks the time of a request, and TLS that of a certificate. Both use the
         machine's clock, even if the majority's time has replaced it elsewhere."""
         backend, now = self._backend, asyncio.get_running_loop().time()
-        if not backend.clock.correction_ms():
-            self._hand_overs = 0
-        elif (
-            backend.leadership.is_leader
-            and backend.backups.failure.error
-            and now >= self._hand_over_at
-        ):
-            members = backend.leadership.members.values()
-            peers = [m.node_id for m in members if not m.learner and m.node_id != backend.node_id]
+        error = backend.backups.failure.error
+        if not error or not backend.leadership.is_leader or now < self._hand_over_at:
+            return
+        status = backend.replicator.status()
+        peers = [m.node_id for m in status.members if not m.learner and m.node_id != status.node_id]
+        if peers and (CLOCK_ALARM in status.alarms or _S3_REJECTS_TIME in error):
             # The usual choice may have a wrong clock too, and would then hand back each time.
             targets = [None, *sorted(peers)]
             target = targets[self._hand_overs % len(targets)]
-            self._hand_overs, self._hand_over_at = self._hand_overs + 1, now + _HAND_OVER_AGAIN_S
+            self._hand_over_at = now + backoff(*_HAND_OVER_PAUSES_S, min(self._hand_overs, 10))
+            self._hand_overs += 1
             self._log.warning("backup.handing_over", why="backups fail, and the clock is wrong")
             with suppress(ReplicationError):
                 await backend.replicator.transfer_leadership(target)
@@ -224,6 +229,7 @@ class BackupSchedule:
         """Extra backups become rarer, or a lasting fault would soon replace all the older ones."""
         is_extra = slot % self._config.backup_interval_ms
         self._extra_pause_ms = max(_FIRST_RETRY_MS, 4 * self._extra_pause_ms) if is_extra else 0
+        self._hand_overs = 0
         self._history.backup_stored()
         if self._continuous is not None:
             self._continuous.backup_stored()

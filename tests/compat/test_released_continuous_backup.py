@@ -16,6 +16,7 @@ from tests.compat.in_flight import continuous_backup, serving, until
 from tests.compat.test_released_data import Clocks, check_stored_data, unpack, upgraded
 from tests.support.backups import verified
 from tests.support.old_build import NEW, RELEASES, Build
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.parametrize("release", ["0.8.0"])
 
@@ -75,3 +76,30 @@ async def test_the_backup_continues_without_a_gap(
     build = NEW if ending == "raise" else request.getfixturevalue("releases")[RELEASES[release]]
     with open_stopped(tmp_path / "n1") as node:
         assert verified(rebuild(build, tmp_path)).digest == node.machine.digest()
+    if ending == "raise":  # the release must not stop at its own files without saying so
+        old = request.getfixturevalue("releases")[RELEASES[release]]
+        with pytest.raises(AssertionError, match="newer rules"):
+            rebuild(old, tmp_path)
+
+
+@pytest.mark.slow
+async def test_the_release_restores_our_backups_and_its_own_are_pruned(
+    releases: dict[str, Build], tmp_path: Path, release: str
+) -> None:
+    facts, place = unpack(release, tmp_path), tmp_path / "continuous"
+    recorded = set(place.iterdir())
+    settings = continuous_backup(tmp_path) | {"backup_interval_ms": 1_000, "backup_keep": 1}
+    hardware = Clocks(facts["wall_ns"]).hardware
+    async with serving(tmp_path, hardware, **settings):
+        await eventually(lambda: recorded.isdisjoint(place.iterdir()))
+    with open_stopped(tmp_path / "n1") as node:
+        file = rebuild(releases[RELEASES[release]], tmp_path)
+        assert verified(file).digest == node.machine.digest()
+    below_level = set(place.iterdir())
+    async with (
+        serving(tmp_path, hardware, **settings) as (_, connect),
+        connect(facts["admin"]) as client,
+    ):
+        await client.cluster.raise_level()
+        await eventually(lambda: below_level.isdisjoint(place.iterdir()))
+    assert len(list_backups(place).histories) == 1

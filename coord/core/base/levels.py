@@ -353,3 +353,5 @@ VITALS_LEVEL: Final = 13
 # Level 14
 BACKUP_BRANCHES_LEVEL: Final = 14
 """The cluster records which leaders wrote its backups, and their files name them."""
+IDLE_QUEUES_LEVEL: Final = 14
+"""Queues record their last use, and the cluster drops idle ones."""

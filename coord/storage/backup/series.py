@@ -99,7 +99,7 @@ class Series:
         deleted = self._delete(pruned)
         # A retention lock extends the period that can be restored. A backup that is held alone
         # does not, or it would keep the whole log after it.
-        self._locked = pruned[pruned.index(deleted[-1]) + 1 :] if deleted else pruned
+        self._locked = pruned[max(map(pruned.index, deleted), default=-1) + 1 :]
         return deleted
 
     def prune_log(self, good: str, keep: int) -> None:

@@ -161,6 +161,18 @@ async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(node: Sched
     assert await node.step(2) == [2, 20]
 
 
+async def test_a_wrong_clock_neither_hides_nor_stops_nor_prunes_newer_backups(
+    node: Scheduled,
+) -> None:
+    """The clock jumps ahead, returns, and later passes hours that already have a backup."""
+    for hour in (3, 20, 2, 20, 2, 3, 4):
+        await node.step(hour)
+        revision = node.backend.state.revision
+        stored = [info.manifest.revision for info in list_backups(node.directory).backups]
+        assert stored[-1] == revision
+        assert stored in ([revision], [revision - 1, revision])
+
+
 async def test_clusters_with_one_name_share_a_destination(node: Scheduled) -> None:
     await node.step(1)
     async with local_node() as local:

@@ -1,0 +1,205 @@
+"""Copies and restores of real nodes that share a backup destination."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+import shutil
+import time
+
+import pytest
+
+from coord.cli.cluster.restore import node_in
+from coord.node import backup_history, backup_log, backup_schedule
+from coord.node.node import Hardware, Node
+from coord.node.recovery.backups import restore_file
+from coord.node.recovery.forks import SeveralHistoriesError, selector_of
+from coord.node.recovery.stopped import open_stopped
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.listing import list_backups
+from tests.support.backups import verified
+from tests.support.cli import Cli
+from tests.support.continuous_backups import BackedUpNodes
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch):
+    monkeypatch.setattr(backup_history, "_WATCH_S", 0.1)
+    monkeypatch.setattr(backup_history, "_WATCH_S_PER_FILE", 0)
+    monkeypatch.setattr(backup_schedule, "_POLL_S", 0.05)
+    monkeypatch.setattr(backup_schedule, "_FIRST_RETRY_MS", 0)
+
+
+def beside(original, name, **settings):
+    usual = {"backup_destination": str(original.place)}
+    return BackedUpNodes(original.folder / name, **usual | settings)
+
+
+async def put(nodes, *keys):
+    async with nodes.client(use_session=False) as client:
+        return [await client.kv.put(key, "") for key in keys][-1]
+
+
+def digest_of(nodes):
+    with open_stopped(nodes.data()) as node:
+        return node.machine.digest()
+
+
+async def forked(*clusters):
+    await eventually(lambda: all("BACKUP_FORKED" in one.activity.alarms for one in clusters))
+
+
+async def choices(nodes):
+    """Return the backup that each choice in the refusal leads to."""
+    with pytest.raises(SeveralHistoriesError, match="have forked") as raised:
+        await nodes.rebuilt()
+    everything = raised.value.listing.histories
+    names = [selector_of(one, everything) for one in raised.value.histories]
+    return [await nodes.rebuilt(source=nodes.place / name) for name in names]
+
+
+def test_two_copies_of_one_disk_with_the_same_terms(tmp_path, monkeypatch, capsys):
+    """The copy starts first, so nothing in the destination tells it from a restart."""
+    production = BackedUpNodes(tmp_path / "it's here")
+    copy = beside(production, "copy")
+
+    async def fork():
+        async with production, copy:
+            await production.serving()
+            await production.stored()
+            await production.stop()
+            shutil.copytree(production.data(), copy.data())
+            terms = set()
+            for nodes in (copy, production):
+                await nodes.serving()
+                await put(nodes, nodes.folder.name)
+                await nodes.stored()
+                terms.add(nodes.nodes["n1"].server.leadership.term)
+            assert len(terms) == 1
+            await put(production, "more")
+            await forked(production, copy)
+
+    asyncio.run(fork())
+    monkeypatch.chdir(tmp_path)
+    cli, place = Cli(monkeypatch, capsys), str(production.place)
+    refused = cli("backup", "create", "my out", "--from", place)
+    assert (refused.code, refused.err.count("last write 20")) == (1, 2)
+    commands = [shlex.split(line)[1:] for line in refused.err.splitlines() if line[0] == " "]
+    built = [cli(*words, "-o", "json").json["path"] for words in commands]
+    assert {verified(path).digest for path in built} == {digest_of(production), digest_of(copy)}
+
+    refused = cli(
+        "backup", "create", "out", "--from", place, "--before-revision", "1", "-o", "json"
+    )
+    for one in refused.json["histories"]:
+        assert cli(*shlex.split(one["command"])[1:]).json["revision"] == 0
+
+    assert "history 2: " in cli("backup", "list", place).out
+    histories = cli("backup", "list", place, "-o", "json").json["histories"]
+    (of_copy,) = [one for one in histories if copy.endpoints()[0] in one["voters"]]
+
+    async def end_the_fork():
+        async with production:
+            await production.serving()
+            await forked(production)
+            for path in of_copy["own_files"]:
+                os.unlink(path)
+            await eventually(lambda: not production.activity.alarms)
+            await production.stored()
+        assert verified((await production.rebuilt()).path).digest == digest_of(production)
+
+    asyncio.run(end_the_fork())
+
+
+async def test_an_idle_original_shows_a_fork_with_scheduled_backups_alone(tmp_path):
+    """The copy writes far more than the original before it gets a destination."""
+    settings = {"backup_log_interval_ms": 0, "backup_keep": 1}
+    async with BackedUpNodes(tmp_path, **settings) as production:
+        await production.serving()
+        await eventually(lambda: list(production.place.glob("*.backup")))
+        (shared,) = production.place.glob("*.backup")
+        await put(production, "shared")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(backup_history, "end_previous_branch", lambda _: asyncio.sleep(0))
+            async with beside(production, "copy", backup_destination="", **settings) as copy:
+                shutil.copytree(production.data(), copy.data())  # as a volume snapshot does
+                await copy.serving()
+                revisions = {await put(copy, *"abcdefghijklmnopqrst"), await put(production, "p")}
+        async with beside(production, "copy", backup_interval_ms=1_000, **settings) as copy:
+            await copy.serving()
+            await forked(production, copy)
+            seen = set()
+            await eventually(
+                lambda: seen.update(production.place.glob("*.backup")) or len(seen) > 4
+            )
+    assert {info.manifest.revision for info in await choices(production)} == revisions
+    assert len(list(production.place.glob("*.backup"))) <= 5
+
+
+async def test_a_restore_to_an_earlier_moment_is_a_fork_only_if_the_old_cluster_continues(tmp_path):
+    async with BackedUpNodes(tmp_path) as old, beside(old, "restored") as restored:
+        await old.serving()
+        await old.stored()
+        mistake = await put(old, "right", "wrong")
+        await old.stop()
+        earlier = await old.rebuilt(before_revision=mistake)
+        restore_file(earlier.path, None, node_in(restored.file())[1])
+        await restored.serving()
+        async with restored.client() as client:
+            await client.cluster.resume()
+        revision = await put(restored, "again")
+        await restored.stored()
+        assert (await old.rebuilt()).manifest.revision >= revision
+        assert not restored.activity.alarms
+        await old.serving()
+        await forked(old, restored)
+    digests = {verified(info.path).digest for info in await choices(old)}
+    assert digests == {digest_of(old), digest_of(restored)}
+
+
+async def test_an_idle_cluster_notices_that_a_restored_one_has_replaced_it(tmp_path):
+    settings = {"backup_log_interval_ms": 0}
+    async with (
+        BackedUpNodes(tmp_path, **settings) as old,
+        beside(old, "drill", **settings) as drill,
+    ):
+        await old.serving()
+        await eventually(lambda: list(old.place.glob("*.backup")))
+        restore_file((await old.rebuilt()).path, None, node_in(drill.file())[1])
+        await drill.serving()
+        async with drill.client() as client:
+            await client.cluster.resume()
+        await forked(old, drill)
+    assert len(await choices(old)) == 2
+
+
+async def test_a_leader_whose_wrong_clock_fails_its_backups_hands_over(tmp_path, monkeypatch):
+    wrong, write = set(), backup_log.write_piece
+
+    def checking_the_time(place, piece, manifest, *rest):
+        if manifest.node_id in wrong:
+            raise BackupError("certificate is not yet valid")
+        write(place, piece, manifest, *rest)
+
+    def clock_of(node_id):
+        return lambda: time.time_ns() - (node_id in wrong) * 1_200 * 10**9
+
+    monkeypatch.setattr(backup_log, "write_piece", checking_the_time)
+    monkeypatch.setattr(backup_schedule, "_HAND_OVER_PAUSES_S", (0.5, 0.5))
+    async with BackedUpNodes(tmp_path, 3) as nodes:
+        for node_id in nodes.ids:
+            node = Node(nodes.config(node_id), Hardware(wall_ns=clock_of(node_id)))
+            await node.start()
+            nodes.nodes[node_id] = node
+        await nodes.stored()
+        await eventually(lambda: nodes.leader)
+        wrong.add(nodes.leader)
+        revision = await put(nodes, "k")
+        await eventually(lambda: nodes.leader not in ("", *wrong))
+        await nodes.stored()
+    assert (await nodes.rebuilt()).manifest.revision == revision
+    assert len(list_backups(nodes.place).histories) == 1
