@@ -100,8 +100,8 @@ class BackupHistory:
         branch. Raises BackupError, CallError and ReplicationError."""
         backend, term = self._backend, self._backend.leadership.term
         listing = await self._store.run(self._list)
-        await end_previous_branch(backend)
         await _confirm(backend, term)  # so no file in the listing is from a later leader
+        await end_previous_branch(backend)
         series, applied = backups_of(backend.state).series, _applied_index(backend)
         ancestry = self._ancestry_in_state(term, applied)
 
@@ -208,7 +208,8 @@ async def end_branches(backend: Backend) -> None:
 async def end_previous_branch(backend: Backend) -> None:
     """Record where an earlier leader's branch ended. Raises CallError and ReplicationError."""
     branches, term = backups_of(backend.state).branches, backend.leadership.term
-    if branches.current and branches.term < term:
+    # A restore is about to clear the branches of the old cluster.
+    if branches.current and branches.term < term and not backend.state.ctx.restoring:
         await _switch(backend, term, "", is_forked=False)
 
 

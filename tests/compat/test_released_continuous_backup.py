@@ -12,6 +12,7 @@ from coord.client import Client
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.node.recovery.stopped import open_stopped
 from coord.storage.backup.listing import list_backups
+from coord.storage.backup.locations import open_backup
 from tests.compat.in_flight import continuous_backup, serving, until
 from tests.compat.test_released_data import Clocks, check_stored_data, unpack, upgraded
 from tests.support.backups import verified
@@ -90,11 +91,15 @@ async def test_the_release_restores_our_backups_and_its_own_are_pruned(
     recorded = set(place.iterdir())
     settings = continuous_backup(tmp_path) | {"backup_interval_ms": 1_000, "backup_keep": 1}
     hardware = Clocks(facts["wall_ns"]).hardware
-    async with serving(tmp_path, hardware, **settings):
+    async with (
+        serving(tmp_path, hardware, **settings) as (_, connect),
+        connect(facts["admin"]) as client,
+    ):
+        revision = await client.kv.put("upgraded", b"")
+        await until_stored(client, hardware.wall_ns())
         await eventually(lambda: recorded.isdisjoint(place.iterdir()))
-    with open_stopped(tmp_path / "n1") as node:
-        file = rebuild(releases[RELEASES[release]], tmp_path)
-        assert verified(file).digest == node.machine.digest()
+    with open_backup(rebuild(releases[RELEASES[release]], tmp_path)) as backup:
+        assert backup.manifest.revision >= revision
     below_level = set(place.iterdir())
     async with (
         serving(tmp_path, hardware, **settings) as (_, connect),

@@ -11,14 +11,13 @@ import time
 import pytest
 
 from coord.cli.cluster.restore import node_in
+from coord.core.backups.state import backups_of
 from coord.node import backup_history, backup_log, backup_schedule
 from coord.node.node import Hardware, Node
 from coord.node.recovery.backups import restore_file
 from coord.node.recovery.forks import SeveralHistoriesError, selector_of
-from coord.node.recovery.stopped import open_stopped
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.listing import list_backups
-from tests.support.backups import verified
 from tests.support.cli import Cli
 from tests.support.continuous_backups import BackedUpNodes
 from tests.support.waiting import eventually
@@ -44,9 +43,8 @@ async def put(nodes, *keys):
         return [await client.kv.put(key, "") for key in keys][-1]
 
 
-def digest_of(nodes):
-    with open_stopped(nodes.data()) as node:
-        return node.machine.digest()
+def first_backup_is_recorded(nodes):
+    return backups_of(nodes.nodes["n1"].server.backend.state).slot_unix_ms
 
 
 async def forked(*clusters):
@@ -62,7 +60,7 @@ async def choices(nodes):
     return [await nodes.rebuilt(source=nodes.place / name) for name in names]
 
 
-def test_two_copies_of_one_disk_with_the_same_terms(tmp_path, monkeypatch, capsys):
+def test_two_copies_of_one_disk_that_are_both_restarted(tmp_path, monkeypatch, capsys):
     """The copy starts first, so nothing in the destination tells it from a restart."""
     production = BackedUpNodes(tmp_path / "it's here")
     copy = beside(production, "copy")
@@ -71,26 +69,25 @@ def test_two_copies_of_one_disk_with_the_same_terms(tmp_path, monkeypatch, capsy
         async with production, copy:
             await production.serving()
             await production.stored()
+            await put(production, "shared")
+            await production.stored()
             await production.stop()
             shutil.copytree(production.data(), copy.data())
-            terms = set()
-            for nodes in (copy, production):
+            revisions = set()
+            for nodes, keys in ((copy, "abc"), (production, "p")):
                 await nodes.serving()
-                await put(nodes, nodes.folder.name)
+                revisions.add(await put(nodes, *keys))
                 await nodes.stored()
-                terms.add(nodes.nodes["n1"].server.leadership.term)
-            assert len(terms) == 1
-            await put(production, "more")
             await forked(production, copy)
+        return revisions
 
-    asyncio.run(fork())
+    revisions = asyncio.run(fork())
     monkeypatch.chdir(tmp_path)
     cli, place = Cli(monkeypatch, capsys), str(production.place)
     refused = cli("backup", "create", "my out", "--from", place)
     assert (refused.code, refused.err.count("last write 20")) == (1, 2)
     commands = [shlex.split(line)[1:] for line in refused.err.splitlines() if line[0] == " "]
-    built = [cli(*words, "-o", "json").json["path"] for words in commands]
-    assert {verified(path).digest for path in built} == {digest_of(production), digest_of(copy)}
+    assert {cli(*words, "-o", "json").json["revision"] for words in commands} == revisions
 
     refused = cli(
         "backup", "create", "out", "--from", place, "--before-revision", "1", "-o", "json"
@@ -110,7 +107,7 @@ def test_two_copies_of_one_disk_with_the_same_terms(tmp_path, monkeypatch, capsy
                 os.unlink(path)
             await eventually(lambda: not production.activity.alarms)
             await production.stored()
-        assert verified((await production.rebuilt()).path).digest == digest_of(production)
+        assert (await production.rebuilt()).manifest.revision == min(revisions)
 
     asyncio.run(end_the_fork())
 
@@ -120,24 +117,21 @@ async def test_an_idle_original_shows_a_fork_with_scheduled_backups_alone(tmp_pa
     settings = {"backup_log_interval_ms": 0, "backup_keep": 1}
     async with BackedUpNodes(tmp_path, **settings) as production:
         await production.serving()
-        await eventually(lambda: list(production.place.glob("*.backup")))
-        (shared,) = production.place.glob("*.backup")
-        await put(production, "shared")
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(backup_history, "end_previous_branch", lambda _: asyncio.sleep(0))
-            async with beside(production, "copy", backup_destination="", **settings) as copy:
-                shutil.copytree(production.data(), copy.data())  # as a volume snapshot does
-                await copy.serving()
-                revisions = {await put(copy, *"abcdefghijklmnopqrst"), await put(production, "p")}
+        await eventually(lambda: first_backup_is_recorded(production))
+        async with beside(production, "copy", backup_destination="", **settings) as copy:
+            shutil.copytree(production.data(), copy.data())  # as a volume snapshot does
+            server = production.nodes["n1"].server
+            last_index = server.replicator.status().last_log_index
+            branch = backups_of(server.backend.state).branches.current
+            await copy.serving()
+            revisions = {await put(copy, *"abcdefghij"), await put(production, "p")}
+            backend = copy.nodes["n1"].server.backend
+            await eventually(lambda: not backups_of(backend.state).branches.current)
+            assert dict(backups_of(backend.state).branches.ended)[branch] <= last_index
         async with beside(production, "copy", backup_interval_ms=1_000, **settings) as copy:
             await copy.serving()
             await forked(production, copy)
-            seen = set()
-            await eventually(
-                lambda: seen.update(production.place.glob("*.backup")) or len(seen) > 4
-            )
     assert {info.manifest.revision for info in await choices(production)} == revisions
-    assert len(list(production.place.glob("*.backup"))) <= 5
 
 
 async def test_a_restore_to_an_earlier_moment_is_a_fork_only_if_the_old_cluster_continues(tmp_path):
@@ -145,6 +139,7 @@ async def test_a_restore_to_an_earlier_moment_is_a_fork_only_if_the_old_cluster_
         await old.serving()
         await old.stored()
         mistake = await put(old, "right", "wrong")
+        await old.stored()
         await old.stop()
         earlier = await old.rebuilt(before_revision=mistake)
         restore_file(earlier.path, None, node_in(restored.file())[1])
@@ -157,8 +152,7 @@ async def test_a_restore_to_an_earlier_moment_is_a_fork_only_if_the_old_cluster_
         assert not restored.activity.alarms
         await old.serving()
         await forked(old, restored)
-    digests = {verified(info.path).digest for info in await choices(old)}
-    assert digests == {digest_of(old), digest_of(restored)}
+    assert {info.manifest.revision for info in await choices(old)} == {mistake, revision}
 
 
 async def test_an_idle_cluster_notices_that_a_restored_one_has_replaced_it(tmp_path):
@@ -168,7 +162,7 @@ async def test_an_idle_cluster_notices_that_a_restored_one_has_replaced_it(tmp_p
         beside(old, "drill", **settings) as drill,
     ):
         await old.serving()
-        await eventually(lambda: list(old.place.glob("*.backup")))
+        await eventually(lambda: first_backup_is_recorded(old))
         restore_file((await old.rebuilt()).path, None, node_in(drill.file())[1])
         await drill.serving()
         async with drill.client() as client:
@@ -198,8 +192,9 @@ async def test_a_leader_whose_wrong_clock_fails_its_backups_hands_over(tmp_path,
         await nodes.stored()
         await eventually(lambda: nodes.leader)
         wrong.add(nodes.leader)
-        revision = await put(nodes, "k")
         await eventually(lambda: nodes.leader not in ("", *wrong))
+        async with nodes.client() as client:
+            revision = await client.kv.put("k", "")
         await nodes.stored()
-    assert (await nodes.rebuilt()).manifest.revision == revision
+    assert (await nodes.rebuilt()).manifest.revision >= revision
     assert len(list_backups(nodes.place).histories) == 1

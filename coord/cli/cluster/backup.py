@@ -213,6 +213,7 @@ def _moment_reached(manifest: Manifest, dropped: int) -> str:
 def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) -> None:
     """List the backups in a destination, oldest first. Needs no cluster and no key.
 
+    The backups of one cluster are ordered by the writes that they hold, whatever their dates.
     With continuous backups, this also shows the periods that can be restored. If the backups have
     forked, it shows each history."""
     out, listing = output_of(ctx, output), list_backups(destination)

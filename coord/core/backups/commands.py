@@ -59,7 +59,10 @@ def _record(ctx: Context, table: Table[int, Backups], command: RecordBackup) -> 
         return refused
     last = backups_in(table)
     created_unix_ms = min(command.created_unix_ms, ctx.wall_ms)
-    if (command.revision, created_unix_ms) > (last.revision, last.created_unix_ms):
+    # A wrong clock has dated the last one, which must not hide those of an idle cluster.
+    is_ahead = ctx.level >= BACKUP_BRANCHES_LEVEL and last.created_unix_ms > ctx.wall_ms
+    last_ms = 0 if is_ahead else last.created_unix_ms
+    if (command.revision, created_unix_ms) > (last.revision, last_ms):
         newest = last._replace(
             revision=command.revision, created_unix_ms=created_unix_ms, node_id=command.node_id
         )

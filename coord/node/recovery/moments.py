@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from coord.node.recovery.forks import SeveralHistoriesError, selected_by
 from coord.storage.backup.ancestry import branch_of, series_of
 from coord.storage.backup.errors import BackupError
-from coord.storage.backup.histories import History, current_among, rivals_of
+from coord.storage.backup.histories import History, current_among, key_of, rivals_of
 from coord.storage.backup.listing import Listing
 from coord.storage.backup.manifest import Manifest
 from coord.storage.backup.periods import Period
@@ -137,13 +137,16 @@ def find_route(listing: Listing, moment: Moment, source: str, chosen: str = "") 
 
 def _check_readable(listing: Listing, histories: list[History], *, is_chosen: bool) -> None:
     """Raise BackupError if the store has failed to return a file that may hide a history."""
-    known = {(one.series, file.branch) for one in listing.histories for file in one.files}
+    known = {key_of(one.series, file.branch) for one in histories for file in one.files}
+    for series, stored in listing.series.items():
+        for ancestry in stored.ancestries.values():
+            known.update(ancestry.replaces or (), [key_of(series, one) for one in ancestry.ended])
     unknown = [
         listing.problems[listing.prefix + name]
         for name in listing.unreadable
-        if branch_of(name) and (series_of(name), branch_of(name)) not in known and not is_chosen
+        if branch_of(name) and known.isdisjoint([name, key_of(series_of(name), branch_of(name))])
     ]
-    for error in (*[one.error for one in histories], *unknown):
+    for error in [one.error for one in current_among(histories)] + ([] if is_chosen else unknown):
         if error:
             raise BackupError(
                 f"{error}. Without that file, the latest history is unknown; try again, or pass "
@@ -166,9 +169,9 @@ def _route_in(history: History, moment: Moment, chosen: str) -> Route | None:
     usable = [name for name, info in history.backups.items() if moment.includes(info.manifest)]
     if chosen in usable:
         del usable[usable.index(chosen) + 1 :]
-    for at, period in enumerate(periods := history.periods):
-        if usable and usable[-1] in period.backups:
-            names = [name for name in reversed(usable) if name in period.backups]
+    periods = history.periods
+    for at, period in reversed(list(enumerate(periods))):
+        if names := [name for name in reversed(usable) if name in period.backups]:
             return Route(period, names, periods[:at], periods[at + 1 :])
     return None
 

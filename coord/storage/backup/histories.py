@@ -57,7 +57,7 @@ class History:
         if self.series == other.series or not self.backups:
             return False
         if self.replaces is not None:
-            seen = self.replaces.get(_key(other.series, other.tip), -1)
+            seen = self.replaces.get(key_of(other.series, other.tip.branch), -1)
             return other.tip.last <= seen or other.tip.name in self.replaces
         # Release 0.8.0 recorded nothing, so only the dates are left.
         began_ms = next(one.from_ms for one in self.periods if one.backups)
@@ -74,7 +74,7 @@ class History:
         )
 
     def _has_seen(self, other: History) -> bool:
-        return any(key.startswith(f"{other.series}.") for key in self.replaces or ())
+        return any(key.startswith(key_of(other.series, "")) for key in self.replaces or ())
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,10 +183,11 @@ def record_of(replaced: Sequence[History], unreadable: Iterable[str] = ()) -> di
     # An earlier file becomes the tip if the operator deletes the later ones.
     rest = [(one.series, file) for one in reversed(replaced) for file in reversed(one.files)]
     for series, file in [*tips, *rest]:
-        if (key := _key(series, file)) in record or len(record) < _MAX_REPLACED:
+        if (key := key_of(series, file.branch)) in record or len(record) < _MAX_REPLACED:
             record[key] = max(file.last, record.get(key, 0))
     return record | dict.fromkeys(sorted(unreadable)[-_MAX_REPLACED_NAMES:], 0)
 
 
-def _key(series: str, file: Position) -> str:
-    return f"{series}.{file.branch}"
+def key_of(series: str, branch: str) -> str:
+    """Return the name of a branch in `Ancestry.replaces`."""
+    return f"{series}.{branch}"

@@ -248,13 +248,35 @@ def test_a_file_that_the_store_withholds_hides_no_history(cluster, monkeypatch, 
         return reading(place, wanted, start)
 
     monkeypatch.setattr(Directory, "reading", failing)
-    with pytest.raises(BackupError, match="slow down. Without that file"):
+    with pytest.raises(BackupError, match=r"slow down\. Without that file"):
         latest(cluster.place)
 
 
+def test_an_old_backup_that_cannot_be_read_blocks_no_restore(cluster, monkeypatch):
+    archived, reading = cluster.back_up(), Directory.reading
+    cluster.elect()
+    cluster.back_up()
+
+    def failing(place, wanted, start=0):
+        if wanted == archived:
+            raise BackupError("InvalidObjectState")
+        return reading(place, wanted, start)
+
+    monkeypatch.setattr(Directory, "reading", failing)
+    assert latest(cluster.place) == len(cluster.log)
+
+
+@pytest.mark.parametrize(("level", "shown_ms"), [(13, FUTURE_MS), (14, PAST_MS)])
+def test_the_recorded_backup_is_replaced_if_its_date_is_in_the_future(level, shown_ms):
+    machine = new_machine(level=level)
+    for wall_ms in (FUTURE_MS, PAST_MS):
+        machine.apply(Batch(0, wall_ms, [Request(commands.RecordBackup(0, wall_ms, "n1"))]))
+    assert backups_of(machine.state).created_unix_ms == shown_ms
+
+
 def test_a_successor_is_the_latest_whatever_its_date(cluster):
-    old = [cluster.back_up(FUTURE_MS), cluster.copy().back_up(), cluster.back_up()]
     restored = Cluster(cluster.place, "bb")
+    old = [cluster.back_up(FUTURE_MS), cluster.copy().back_up(), cluster.back_up()]
     restored.first_revision = RESTORED_REVISIONS
     new = restored.back_up(replaces=record_of(list_backups(cluster.place).histories))
     assert list_backups(cluster.place).backups[-1].path.endswith(new)
