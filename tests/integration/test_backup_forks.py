@@ -6,6 +6,7 @@ import asyncio
 import os
 import shlex
 import shutil
+import subprocess
 import time
 
 import pytest
@@ -20,6 +21,7 @@ from coord.storage.backup.errors import BackupError
 from coord.storage.backup.listing import list_backups
 from tests.support.cli import Cli
 from tests.support.continuous_backups import BackedUpNodes
+from tests.support.pages import Page
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -60,6 +62,7 @@ async def choices(nodes):
     return [await nodes.rebuilt(source=nodes.place / name) for name in names]
 
 
+@pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")
 def test_two_copies_of_one_disk_that_are_both_restarted(tmp_path, monkeypatch, capsys):
     """The copy starts first, so nothing in the destination tells it from a restart."""
     production = BackedUpNodes(tmp_path / "it's here")
@@ -98,12 +101,17 @@ def test_two_copies_of_one_disk_that_are_both_restarted(tmp_path, monkeypatch, c
     assert "history 2: " in cli("backup", "list", place).out
     histories = cli("backup", "list", place, "-o", "json").json["histories"]
     (of_copy,) = [one for one in histories if copy.endpoints()[0] in one["voters"]]
+    listed = cli("backup", "list", place, "-o", "json").out
+    jq = Page("operations/backup-forks.md").text.split("-o json | ")[1].splitlines()[0]
+    variables = os.environ | {"FROM": of_copy["from"]}
+    printed = subprocess.check_output(["sh", "-c", jq], input=listed, env=variables, text=True)
+    own_files = printed.splitlines()
 
     async def end_the_fork():
         async with production:
             await production.serving()
             await forked(production)
-            for path in of_copy["own_files"]:
+            for path in own_files:
                 os.unlink(path)
             await eventually(lambda: not production.activity.alarms)
             await production.stored()

@@ -89,6 +89,7 @@ def list_destination(
     for own, files in by_series.items():
         _add_series(listing, destination, own, files, known)
     histories = list(listing.histories)
+    listing.histories.sort(key=lambda one: one.periods[-1].until_ms)  # only for display
     listing.histories.sort(key=lambda one: -sum(other.succeeds(one) for other in histories))
     _sort_backups(listing)
     return listing
