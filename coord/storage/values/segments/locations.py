@@ -15,6 +15,7 @@ _LOCATION: Final = struct.Struct("=III")
 _RECORD: Final = struct.Struct(f"={KEY_BYTES}sIII")
 _RECORD_BYTES: Final = _RECORD.size
 _BUCKETS: Final = 65_536
+_EMPTY: Final = bytearray()
 
 Location: TypeAlias = tuple[int, int, int]
 """The number of a segment, and the offset and length of a record in it."""
@@ -34,10 +35,10 @@ class Locations:
         """Add keys with their offsets and lengths in a segment. Return the replaced locations."""
         buckets, pack, replaced = self._buckets, _RECORD.pack, []
         for key, offset, length in entries:
-            bucket = buckets[hash(key) % _BUCKETS]
-            if bucket.find(key) >= 0 and (previous := self.pop(key)):
+            index = hash(key) % _BUCKETS
+            if buckets[index].find(key) >= 0 and (previous := self.pop(key)):
                 replaced.append(previous)
-            bucket += pack(key, number, offset, length)
+            buckets[index] += pack(key, number, offset, length)
         return replaced
 
     def pop(self, key: bytes) -> Location | None:
@@ -47,6 +48,8 @@ class Locations:
             return None
         previous: Location = _LOCATION.unpack_from(bucket, at + KEY_BYTES)
         del bucket[at : at + _RECORD_BYTES]
+        if not bucket:  # or a node with few values would grow until it has used every bucket
+            del self._buckets[hash(key) % _BUCKETS]
         return previous
 
     def records(self) -> Iterator[tuple[bytes, int, int, int]]:
@@ -56,7 +59,7 @@ class Locations:
 
     def _find(self, key: bytes) -> tuple[bytearray, int]:
         """Return the bucket of a key and the offset of its record, or -1."""
-        bucket = self._buckets[hash(key) % _BUCKETS]
+        bucket = self._buckets.get(hash(key) % _BUCKETS, _EMPTY)
         at = bucket.find(key) if len(key) == KEY_BYTES else -1
         while at > 0 and at % _RECORD_BYTES:
             at = bucket.find(key, at + 1)
