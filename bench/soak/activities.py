@@ -43,7 +43,8 @@ def expect(found: object, expected: object) -> None:
 async def _cancel(call: Awaitable[object]) -> None:
     """Cancel a call that has nothing to return yet."""
     with suppress(TimeoutError):
-        found = await asyncio.wait_for(call, 0.1)
+        async with asyncio.timeout(0.1):
+            found = await call
         raise WrongResultError(f"expected the call to wait, but got {found!r:.80}")
 
 

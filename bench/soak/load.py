@@ -30,6 +30,7 @@ _ROUND_TIMEOUT_S = 180
 _CLEANUP_S = 60
 _HISTORY_RETENTION_MS = 120_000
 _MAX_WRONG = 20
+_PRODUCT = Path(coord.__file__).resolve().parents[1]
 
 
 class Load:
@@ -53,7 +54,7 @@ class Load:
             await retain_queues(app.RETENTION_MS)
         await (await app.echo.submit("first")).result()
         self._loops = [asyncio.create_task(self._repeat(one)) for one in PERIODS_S]
-        return {"product": str(Path(coord.__file__).resolve().parents[1])}
+        return {"product": str(_PRODUCT)}
 
     async def report(self) -> dict[str, Any]:
         gc.collect()  # Python's own full collections are too rare for a comparison within 2 %
@@ -70,8 +71,10 @@ class Load:
         self._stopping.set()
         await asyncio.gather(*self._loops)
         deadline = time.monotonic() + _CLEANUP_S
-        while (held := await held_locks(self._to.client)) and time.monotonic() < deadline:
+        held = await held_locks(self._to.client)
+        while held and time.monotonic() < deadline:
             await asyncio.sleep(1)
+            held = await held_locks(self._to.client)
         if self._sessions != [self._to.client.session_id, self._to.rival.session_id]:
             self._wrong.append("a client lost its session, which has released its locks")
         return {"held": held, "wrong": self._wrong}
