@@ -123,6 +123,23 @@ groups:
           summary: "Node {{ $labels.instance }} is overloaded or starved of CPU."
           runbook: docs/operations/alerts.md#coordeventlooplag
 
+      # A node needs at most three times its state, plus 500 MB. This one is above that, and its lowest
+      # memory in two hours has risen twice in a row. Snapshots, restarts and single steps do not do that.
+      - alert: CoordMemoryGrowing
+        expr: |
+          min_over_time(process_resident_memory_bytes[2h])
+            > min_over_time(process_resident_memory_bytes[2h] offset 2h) + 1e6
+          and min_over_time(process_resident_memory_bytes[2h] offset 2h)
+            > min_over_time(process_resident_memory_bytes[2h] offset 4h) + 1e6
+          and on (job, instance)
+            min by (job, instance) (min_over_time(process_resident_memory_bytes[2h]))
+            > 3 * max by (job, instance) (max_over_time(coord_quota_used_bytes{resource="memory"}[1d])) + 500e6
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} uses {{ $value | humanize }}B of memory, more than its state explains, and keeps growing."
+          runbook: docs/operations/alerts.md#coordmemorygrowing
+
   - name: coord-storage
     rules:
       - alert: CoordNodeAlarm

@@ -543,3 +543,51 @@ tests:
       - expr: max_over_time(ALERTS{alertstate="firing"}[20m])
         eval_time: 20m
         exp_samples: []
+
+  - name: CoordMemoryGrowing fires for a leak, also under the log's sawtooth, until a restart
+    interval: 5m
+    input_series:
+      - {series: 'process_resident_memory_bytes{job="c", instance="n1"}', values: 500e6+1e6x160 100e6x20}
+      - {series: 'coord_quota_used_bytes{job="c", instance="n1", resource="memory"}', values: 10e6x180}
+      - {series: 'coord_quota_used_bytes{job="c", instance="n1", resource="disk"}', values: 9e9x180}
+      - series: 'process_resident_memory_bytes{job="c", instance="n2"}'
+        values: 600e6+9e6x17 610e6+9e6x17 620e6+9e6x17 630e6+9e6x17 640e6+9e6x17 650e6+9e6x17 660e6+9e6x17
+      - {series: 'coord_quota_used_bytes{job="c", instance="n2", resource="memory"}', values: 10e6x125}
+    promql_expr_test:
+      - expr: group by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 8h
+        exp_samples:
+          - {labels: '{alertname="CoordMemoryGrowing", instance="n1"}', value: 1}
+          - {labels: '{alertname="CoordMemoryGrowing", instance="n2"}', value: 1}
+      - expr: ALERTS{alertstate="firing", instance="n1"}
+        eval_time: 14h
+        exp_samples: []
+
+  - name: Memory that has an explanation does not fire CoordMemoryGrowing
+    interval: 5m
+    input_series:
+      # The state grows.
+      - {series: 'process_resident_memory_bytes{job="c", instance="state"}', values: 600e6+20e6x120}
+      - {series: 'coord_quota_used_bytes{job="c", instance="state", resource="memory"}', values: 200e6+10e6x120}
+      # The state shrinks, and the allocator keeps the memory.
+      - {series: 'process_resident_memory_bytes{job="c", instance="drained"}', values: 2e9+1e6x120}
+      - {series: 'coord_quota_used_bytes{job="c", instance="drained", resource="memory"}', values: 1e9-50e6x19 0x100}
+      # Caches fill.
+      - {series: 'process_resident_memory_bytes{job="c", instance="caches"}', values: 100e6+2e6x120}
+      - {series: 'coord_quota_used_bytes{job="c", instance="caches", resource="memory"}', values: 1e6x120}
+      # The node restarts, and returns to its size.
+      - {series: 'process_resident_memory_bytes{job="c", instance="restarted"}', values: 900e6x30 stale _ 80e6+205e6x4 900e6x82}
+      - {series: 'coord_quota_used_bytes{job="c", instance="restarted", resource="memory"}', values: 1e6x120}
+      # The log grows until each snapshot.
+      - series: 'process_resident_memory_bytes{job="c", instance="sawtooth"}'
+        values: 600e6+9e6x17 600e6+9e6x17 600e6+9e6x17 600e6+9e6x17 600e6+9e6x17 600e6+9e6x17 600e6+9e6x17
+      - {series: 'coord_quota_used_bytes{job="c", instance="sawtooth", resource="memory"}', values: 1e6x120}
+      # The node becomes the leader.
+      - {series: 'process_resident_memory_bytes{job="c", instance="elected"}', values: 600e6x60 900e6x60}
+      - {series: 'coord_quota_used_bytes{job="c", instance="elected", resource="memory"}', values: 1e6x120}
+      # It is not a node.
+      - {series: 'process_resident_memory_bytes{job="c", instance="worker"}', values: 600e6+20e6x120}
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[10h])
+        eval_time: 10h
+        exp_samples: []
