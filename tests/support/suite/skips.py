@@ -16,6 +16,7 @@ UNAVOIDABLE = (
     "root bypasses filesystem permissions",
     "network namespaces need root",
     "needs a PID namespace",
+    "tracing another process needs root",
     "needs disk images",
     "a small file system cannot be mounted here",
     "this machine has neither netem nor TAP devices",
