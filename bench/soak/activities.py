@@ -152,7 +152,7 @@ async def long_calls(to: Connections, name: str) -> None:
     wait = task_pb2.WaitTasksRequest(task_ids=[task.task_id], wait_ms=2 * PATIENCE_MS)
     follow = output_pb2.FollowRequest(begin=[output_pb2.FollowTask(id=1, task_id=task.task_id)])
     async with AsyncExitStack() as answered:
-        calls = []
+        calls: list[Awaitable[task_pb2.WaitTasksResponse]] = []
         async with AsyncExitStack() as disconnected:
             for address in to.client.endpoints:
                 kept, dropped = [
@@ -161,11 +161,21 @@ async def long_calls(to: Connections, name: str) -> None:
                     )
                     for stack in (answered, disconnected)
                 ]
+                unary = kept.unary_unary(
+                    "/coord.v1.Tasks/Wait",
+                    task_pb2.WaitTasksRequest.SerializeToString,
+                    task_pb2.WaitTasksResponse.FromString,
+                )
+                streaming = dropped.stream_stream(
+                    "/coord.v1.Output/Follow",
+                    output_pb2.FollowRequest.SerializeToString,
+                    output_pb2.FollowResponse.FromString,
+                )
                 for _ in range(_CALLS_PER_NODE):
-                    calls.append(kept.unary_unary("/coord.v1.Tasks/Wait")(wait.SerializeToString()))
-                    stream = dropped.stream_stream("/coord.v1.Output/Follow")()
+                    calls.append(unary(wait))
+                    stream = streaming()
                     disconnected.callback(stream.cancel)
-                    await stream.write(follow.SerializeToString())
+                    await stream.write(follow)
                     await stream.read()
             for _ in range(_CALLS_PER_NODE):
                 events = to.web.stream("GET", f"/events/tasks/{task.task_id}")
@@ -173,7 +183,7 @@ async def long_calls(to: Connections, name: str) -> None:
             await asyncio.sleep(_ACROSS_A_FREEZE_S)
         await _complete(to.client, name)
         for call in calls:
-            [finished] = task_pb2.WaitTasksResponse.FromString(await call).tasks
+            [finished] = (await call).tasks
             expect(finished.result, answer_to(name).encode())
 
 

@@ -28,10 +28,15 @@ class Outage:
         """Return when the locks are held, and the waiter is in each queue."""
         holder, waiter = self._holder, self._waiter
         for name in (_RELEASED, _AWAITED):
+            lock = await holder.locks.acquire(name)
+            permit = await holder.semaphores.acquire(name, 1)
+            lead = await holder.elections.campaign(name)
+            if lock is None or permit is None or lead is None:
+                raise WrongResultError(f"the unused name {name} has a holder")
             self._releases[name] = [
-                partial(holder.locks.release, await holder.locks.acquire(name)),
-                partial(holder.semaphores.release, await holder.semaphores.acquire(name, 1)),
-                partial(holder.elections.resign, await holder.elections.campaign(name)),
+                partial(holder.locks.release, lock),
+                partial(holder.semaphores.release, permit),
+                partial(holder.elections.resign, lead),
             ]
         waits = (
             waiter.locks.acquire(_AWAITED, wait_ms=_WAIT_MS, timeout_ms=_TIMEOUT_MS),
