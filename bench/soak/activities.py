@@ -7,18 +7,18 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass
 
-import grpc
 import httpx
 
-from bench.soak import app
-from bench.soak.app import RETENTION_MS, SHORT_LIVED, answer_to
+from bench.apps import soak_app as app
+from bench.apps.soak_app import RETENTION_MS, SHORT_LIVED, answer_to
 from coord.client import Client, TaskState
 from coord.pb import output_pb2, task_pb2
+from coord.security.channels import aio_channel
 
 PATIENCE_MS = 60_000  # for any one call, so that a busy machine causes no errors
 _ACROSS_A_FREEZE_S = 32  # a node freezes its live objects every 30 s
 _CALLS_PER_NODE = 15
-_CHANNEL_OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+_CHANNEL_OPTIONS = (("grpc.use_local_subchannel_pool", 1),)  # a connection for each channel
 
 
 class WrongResultError(Exception):
@@ -156,9 +156,7 @@ async def long_calls(to: Connections, name: str) -> None:
         async with AsyncExitStack() as disconnected:
             for address in to.client.endpoints:
                 kept, dropped = [
-                    await stack.enter_async_context(
-                        grpc.aio.insecure_channel(address, _CHANNEL_OPTIONS)
-                    )
+                    await stack.enter_async_context(aio_channel(address, _CHANNEL_OPTIONS))
                     for stack in (answered, disconnected)
                 ]
                 unary = kept.unary_unary(

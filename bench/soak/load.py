@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import inspect
 import itertools
 import json
 import sys
@@ -19,8 +20,7 @@ import grpc
 import httpx
 import uvloop
 
-import coord
-from bench.soak import app
+from bench.apps import soak_app as app
 from bench.soak.activities import PATIENCE_MS, PERIODS_S, Activity, Connections
 from bench.soak.outage import Outage
 from coord.client import Client, CoordError
@@ -30,7 +30,7 @@ _ROUND_TIMEOUT_S = 180
 _CLEANUP_S = 60
 _HISTORY_RETENTION_MS = 120_000
 _MAX_WRONG = 20
-_PRODUCT = Path(coord.__file__).resolve().parents[1]
+_PRODUCT = Path(inspect.getfile(Client)).resolve().parents[2]
 
 
 class Load:

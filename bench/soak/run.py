@@ -66,7 +66,7 @@ class Deployment:
                 self._start(
                     stack,
                     f"worker{number}",
-                    *("agentnode", "run", "bench.soak.app:agent", "--slots", "4"),
+                    *("agentnode", "run", "bench.apps.soak_app:agent", "--slots", "4"),
                     *("--lease-ttl-ms", "120000", "--log-level", "warning"),
                 )
             web.wait_until(lambda: listens(port), "starting coord web", _START_S)
