@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 MAX_GROWTH = 0.02
 _MIN_SHARE_OF_ROUNDS = 0.5
-_WINDOWS = 12  # in a run; in an hour, each spans several snapshots
+_WINDOWS = 6  # in a run; in an hour, each spans several teeth of the sawtooth that snapshots cause
 
 
 @dataclass(frozen=True)
@@ -36,12 +36,12 @@ class Growth:
 
 
 def growth(samples: Sequence[Sample]) -> dict[str, Growth]:
-    """Compare the median of the last window with that of the window that ends halfway. A median
-    ignores the peaks of snapshots. Processes that are missing from either window are left out."""
+    """Compare the last window with the window that ends halfway. Processes that are missing from
+    either are left out."""
     end_s = samples[-1].at_s
     windows = [_window(samples, until_s, end_s / _WINDOWS) for until_s in (end_s / 2, end_s)]
     return {
-        name: Growth(*(statistics.median(one.memory_bytes[name] for one in w) for w in windows))
+        name: Growth(*(_trimmed_mean([one.memory_bytes[name] for one in w]) for w in windows))
         for name in samples[-1].memory_bytes
         if all(name in one.memory_bytes for window in windows for one in window)
     }
@@ -71,6 +71,13 @@ def problems(
             found.append(f"{name} finished {done} of {planned} rounds in the second half")
     found += [f"{name} is still held" for name in held]
     return [*found, *wrong]
+
+
+def _trimmed_mean(sizes: Sequence[int]) -> float:
+    """Average without the highest and the lowest tenth. That ignores short peaks, and does not jump
+    between the levels of a sawtooth as a median would."""
+    tenth = len(sizes) // 10
+    return statistics.fmean(sorted(sizes)[tenth : len(sizes) - tenth])
 
 
 def _window(samples: Sequence[Sample], until_s: float, length_s: float) -> Sequence[Sample]:
