@@ -102,9 +102,6 @@ class _Context:
     def set_trailing_metadata(self, trailing: Pairs) -> None:
         self._call.trailing = trailing
 
-    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
-        self._call.ended.add_done_callback(lambda _: callback(self))
-
     async def write(self, message: bytes) -> None:
         if self._call.ended.done():
             raise grpc.aio.UsageError("the call has ended")

@@ -181,7 +181,7 @@ class Dispatcher(grpc.GenericRpcHandler):
             outcome = await self.serve(method, call, context)
             if isinstance(outcome, CallError):
                 await abort(context, outcome)
-            self._count_answer(call.reader, context, len(outcome))
+            self._count_answer(call.reader, len(outcome))
             return outcome
 
         # On the wire, this is a unary method. As a stream, it leaves the reading to the handler.
@@ -206,11 +206,14 @@ class Dispatcher(grpc.GenericRpcHandler):
             call.receive(plain)
             return await self._serve(method, call)
 
-    def _count_answer(self, owner: Hashable, context: Any, size: int) -> None:
-        """Count the bytes of a unary response until gRPC has sent it."""
+    def _count_answer(self, owner: Hashable, size: int) -> None:
+        """Count the bytes of a unary response until gRPC has sent it, which ends the current task.
+        A callback on gRPC's context would run at the same time, but forms a reference cycle."""
         if size >= _COUNTED_ANSWER_BYTES:
+            serving = asyncio.current_task()
+            assert serving is not None
             self.room.take(owner, size)
-            context.add_done_callback(lambda _: self.room.give_back(owner, size))
+            serving.add_done_callback(lambda _: self.room.give_back(owner, size))
 
     def call(self, request: bytes | Message, context: Any) -> Call:
         """Return a call that begins now."""

@@ -252,11 +252,12 @@ class _RelayedStream(_OutputStream):
 
     async def close(self) -> None:
         """See `Stream.close`."""
-        for task in (self._back, self._leader):
-            task.cancel()
-        await asyncio.gather(self._back, self._leader, return_exceptions=True)
-        if not self._leader.cancelled() and self._leader.exception() is None:
-            self._leader.result().cancel()
+        back, opening = self._back, self._leader
+        del self._back, self._leader  # their tracebacks refer to this stream
+        back.cancel()
+        if not opening.cancel() and not opening.cancelled() and opening.exception() is None:
+            opening.result().cancel()
+        await asyncio.wait({back, opening})
 
     async def _pass_back(self) -> None:
         try:

@@ -11,12 +11,13 @@ import grpc
 import pytest
 
 from coord.node.rpc.services.backups import backup_parts
-from coord.node.rpc.streams import calls
+from coord.node.rpc.streams import calls, output
 from coord.node.rpc.streams.protocol import StreamHandle
 from coord.node.runtime import errors
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import output_pb2, stream_pb2, task_pb2, work_pb2
-from tests.support.cycles import without_collector
+from coord.replication.port import Member
+from tests.support.cycles import collect_cycles, without_collector
 from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.waiting import eventually
 from tests.support.worker import submit
@@ -95,3 +96,26 @@ async def test_a_refused_call_on_a_stream_is_freed(node: LocalNode) -> None:
         assert answer.failure.code == grpc.StatusCode.NOT_FOUND.value[0]
         assert leaked() == set()
         rpc.cancel()
+
+
+async def test_a_call_with_a_large_response_is_freed(node: LocalNode) -> None:
+    await node.stubs.kv.Put(etcd.PutRequest(key=b"k", value=bytes(8_000)))
+    with without_collector():
+        for _ in range(3):
+            assert (await node.stubs.kv.Range(etcd.RangeRequest(key=b"k"))).ByteSize() > 8_000
+        await eventually(lambda: not node.server.answers.bytes_held)
+        assert [one for one in collect_cycles() if "ServicerContext" in one] == []
+
+
+async def test_a_relayed_stream_is_freed(node: LocalNode) -> None:
+    message = (await first_messages(node))["Follow"]
+    async with local_node(follower=True, node_id="n2") as follower:
+        follower.replicator.follow(Member("n1", "", node.address))
+        (service,) = [one for one in follower.server.streams if one.path == output.PATH]
+        with without_collector():
+            rpc: Any = follower.stubs.channel.stream_stream(output.PATH)()
+            await rpc.write(message.SerializeToString())
+            await rpc.read()
+            (relayed,) = map(weakref.ref, service.streams)
+            rpc.cancel()
+            await eventually(lambda: relayed() is None, 10, "the stream is freed")
