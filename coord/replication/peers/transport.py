@@ -513,6 +513,7 @@ class PeerTransport:
         del self._peers[peer.peer_id]
         if peer.dialling is not None:
             peer.dialling.cancel()
+            peer.dialling = None  # its traceback refers to the peer
         if peer.outgoing is not None:
             peer.outgoing.abort("the peer was removed or has moved")
         if peer.incoming is not None and not keep_incoming:

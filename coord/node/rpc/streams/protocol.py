@@ -165,6 +165,7 @@ class StreamHost:
             with handle.kept_by(self._callers):
                 await self._run(self.service.open(handle), handle, context)
         except CallError as error:
+            drop_frames(error)
             await abort(context, like_etcd(error) if self.service.is_etcd else error)
 
     async def _caller(self, context: Any) -> Caller:
@@ -189,6 +190,9 @@ class StreamHost:
             reader.result()
             await stream.finish()
             await handle.outgoing.flushed()
+        except CallError as error:
+            drop_frames(error)  # now, because a cancellation may replace the error below
+            raise
         finally:
             self.service.streams.discard(stream)
             await self._end(stream, handle, reader)
