@@ -148,7 +148,7 @@ _MAX_DOUBLINGS: Final = 7
 class _Line(Generic[OutcomeT]):
     """The claims that wait for the tasks of one queue, in order of arrival."""
 
-    __slots__ = ("alarm", "barren", "claims", "fruitless", "has_owners", "holds")
+    __slots__ = ("alarm", "barren", "claims", "fruitless", "has_owners", "held_by", "holds")
 
     def __init__(self) -> None:
         self.claims: OrderedDict[ParkedClaim[OutcomeT], None] = OrderedDict()
@@ -156,6 +156,7 @@ class _Line(Generic[OutcomeT]):
         self.alarm: tuple[float, Timer] | None = None  # to look again, and when
         self.holds = False  # a gang has workers wait for it
         self.has_owners = False  # tasks are pinned to workers
+        self.held_by: set[Name] = set()  # the limits that are to wake this line
         self.fruitless = 0  # matches in a row that gave nobody anything
 
 
@@ -319,7 +320,10 @@ class ClaimQueue(Generic[OutcomeT]):
 
     def limit_freed(self, limit: Name) -> None:
         """Look at the queues that this limit has held back."""
-        self.look(self._held_by.pop(limit, ()))
+        queues = self._held_by.pop(limit, ())
+        for queue in queues:
+            self._lines[queue].held_by.remove(limit)
+        self.look(queues)
 
     def look_where_workers_matter(self) -> None:
         """Look at the queues in which a gang has workers wait, or tasks are pinned to workers:
@@ -369,6 +373,7 @@ class ClaimQueue(Generic[OutcomeT]):
         if line.claims:
             for limit in survey.held_by:
                 self._held_by.setdefault(limit, {})[queue] = None
+                line.held_by.add(limit)
             if survey.opens_in_s is not None:
                 self._look_later(queue, line, survey.opens_in_s)
 
@@ -561,6 +566,10 @@ class ClaimQueue(Generic[OutcomeT]):
             line = self._lines.get(queue)
             if line is not None and line.claims.pop(claim, self) is None and not line.claims:
                 del self._lines[queue]
+                for limit in line.held_by:
+                    del self._held_by[limit][queue]
+                    if not self._held_by[limit]:
+                        del self._held_by[limit]
                 if line.alarm is not None:
                     line.alarm[1].cancel()
         of_session = self._by_session.get(claim.claimant.session_id)

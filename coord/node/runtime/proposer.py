@@ -40,12 +40,14 @@ from coord.node.runtime import errors
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.commit_delays import CommitDelays
 from coord.node.runtime.fair_queue import FairQueue
+from coord.node.runtime.gc import drop_frames
 from coord.node.runtime.scheduler import Outcome, OutcomeT, Scheduler, Timer
 from coord.node.runtime.shares import Shares
 from coord.node.runtime.sliced_calls import SlicedCalls
 from coord.replication.port import (
     BusyError,
     OutcomeUnknownError,
+    ReplicationError,
     WriteBlockedError,
 )
 
@@ -473,6 +475,8 @@ class Proposer(Generic[OutcomeT]):
                 self._telling.add(one)
 
     def _fail(self, requests: Sequence[_Pending], error: BaseException) -> None:
+        if isinstance(error, ReplicationError):
+            drop_frames(error)  # they refer to the requests, whose futures will hold the error
         for pending in requests:
             self._telling.add((pending, error))
 

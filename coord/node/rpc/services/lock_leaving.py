@@ -24,6 +24,7 @@ from coord.core.locks.state import PLAIN, kind_of, public_name
 from coord.node.codec.locks import LockKind
 from coord.node.rpc.services.context import Backend
 from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import drop_frames
 from coord.pb import lock_pb2 as pb
 from coord.replication.port import ReplicationError
 
@@ -81,6 +82,7 @@ class LockLeaving:
             # These waits then end by themselves, at their timeout or with their session.
             self._queue.clear()
             self._log.debug("lock.waits_not_cancelled", error=str(error))
+            drop_frames(error)
         finally:
             self._working = None
 
