@@ -68,8 +68,8 @@ class StreamHandle:
 
     def fail(self, error: CallError) -> None:
         """End the stream with an error, because this node can do nothing more for the client."""
+        drop_frames(error)
         if not self.failed.done():
-            drop_frames(error)
             self.failed.set_exception(error)
 
 
