@@ -30,6 +30,8 @@ MAX_WAIT_S: Final = 0.1  # so that one slow call delays the next message only br
 _MANY_CALLS: Final = 8  # in flight
 _FULL_BYTES: Final = 256 * 1024  # a message of this size leaves without waiting
 _MAX_OPEN_CALLS: Final = 4_096
+# A task that ended as cancelled would keep its traceback, which refers to the task's owner.
+_ENDED: Final = (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.CancelledError)
 
 
 class MergedCalls:
@@ -94,9 +96,7 @@ class MergedCalls:
 
     async def _write(self) -> None:
         # The reader learns why a stream has ended.
-        with contextlib.suppress(
-            grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError
-        ):
+        with contextlib.suppress(*_ENDED, asyncio.InvalidStateError):
             while True:
                 await self._has_news.wait()
                 self._has_news.clear()
@@ -127,7 +127,7 @@ class MergedCalls:
 
     async def _read(self) -> None:
         try:
-            with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.UsageError):
+            with contextlib.suppress(*_ENDED):
                 while (data := await self._stream.read()) is not grpc.aio.EOF:
                     batch = pb.AnswerBatch.FromString(data)
                     for answer in batch.answers:

@@ -93,7 +93,8 @@ class _ClientStream(Stream):
 
     async def close(self) -> None:
         """See `Stream.close`."""
-        await cancel_all(self._open.values())
+        tasks, self._open = self._open, {}  # the traceback of a cancelled one refers to this stream
+        await cancel_all(tasks.values())
 
     def _begin(self, call: pb.StreamCall) -> None:
         if len(self._open) >= _MAX_OPEN_CALLS:

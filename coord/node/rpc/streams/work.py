@@ -222,6 +222,8 @@ class _WorkerStream(Stream):
     async def close(self) -> None:
         """See `Stream.close`."""
         work = [*self._claims.values(), *self._requests.values()]
+        self._claims.clear()  # the traceback of a cancelled task refers to this stream
+        self._requests.clear()
         for task in work:
             task.cancel()
         for task_id, token in self._held:
@@ -301,7 +303,7 @@ class _WorkerStream(Stream):
         dispatcher = self._streams.dispatcher
         call = dispatcher.call(request, self._handle.context)
         outcome = await dispatcher.serve(self._streams.requests[kind], call)
-        del self._requests[sequence]
+        self._requests.pop(sequence, None)
         if isinstance(outcome, CallError):
             answer = pb.WorkAnswer(sequence=sequence, failure=failure_message(outcome))
             data = answer.SerializeToString()
@@ -319,7 +321,7 @@ class _WorkerStream(Stream):
         request = session_pb2.KeepAliveRequest(session_id=self.session_id, load=load)
         call = dispatcher.call(request, self._handle.context)
         outcome = await dispatcher.serve(self._streams.keep_alive, call)
-        del self._requests[_RENEWAL]
+        self._requests.pop(_RENEWAL, None)
         if not isinstance(outcome, CallError):
             sessions = self._streams.count_sessions()
             self._put(pb.ServerMessage(alive_clock_ms=message.clock_ms, sessions=sessions))
