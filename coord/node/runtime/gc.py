@@ -7,8 +7,9 @@ collections are never automatic, and young ones are kept small. From time to tim
 collects the objects that have become old since the last time, unless there are so many that they
 can only be the growth of the state. The remaining objects are frozen: the collector ignores them
 from then on. Reference counts still free them; only a cycle that becomes garbage after it was
-frozen is never freed. So code that drops a long-lived object must break its cycles, as
-`coord.node.runtime.disposal` does for a whole state.
+frozen is never freed. Any call can be in progress during a freeze, so none may leave a cycle:
+`tests/ageing/` ends every gRPC method in every way on nodes without a collector, and names the
+cycles that remain. `coord.node.runtime.disposal` breaks those of a whole state.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ GROUPS = {
     ),
     # No other process imports the agent frameworks.
     "adapters": Group(1, "adapters"),
-    "services": Group(3, "integration security web deploy typescript", after="clusters"),
+    "services": Group(3, "ageing integration security web deploy typescript", after="clusters"),
     # The SDK searches the globals of all test modules in its process, so these are kept apart.
     "sdk": Group(1, "unit/agentnode planted", after="adapters"),
     "testing": Group(1, "unit/testing", after="clusters"),

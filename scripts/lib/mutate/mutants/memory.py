@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 
 _STATE: Final = "tests/unit/node/runtime/test_disposal.py"
 _CALLS: Final = "tests/unit/node/rpc/test_ended_calls.py"
+_METHODS: Final = "tests/ageing/test_grpc_methods.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
@@ -65,5 +66,26 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "self._feed.deliver = lambda: None",
         "pass",
         _CALLS,
+    ),
+    mutant(
+        "relayed-stream-keeps-its-tasks",
+        "coord/node/rpc/streams/output.py",
+        "del self._back, self._leader",
+        "pass",
+        _METHODS,
+    ),
+    mutant(
+        "worker-stream-keeps-its-requests",
+        "coord/node/rpc/streams/work.py",
+        "self._requests.clear()",
+        "pass",
+        _METHODS,
+    ),
+    mutant(
+        "limit-remembers-queues-without-claims",
+        "coord/node/runtime/claim_queue.py",
+        "for limit in line.held_by:",
+        "for limit in ():",
+        "tests/ageing/test_in_memory.py",
     ),
 )
