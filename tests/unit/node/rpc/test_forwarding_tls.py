@@ -110,7 +110,7 @@ async def test_streams_outlive_the_certificates_that_they_began_with(tmp_path: P
         await stream.done_writing()
         assert await stream.read() is grpc.aio.EOF
         await eventually(lambda: not leader.open_streams)
-        assert [one.is_closed for one in forwarder._retired] == [True]
+        await eventually(lambda: [one.is_closed for one in forwarder._retired] == [True])
         assert await forwarder(method, a_call(), address) == second
     finally:
         await forwarder.close()
