@@ -169,6 +169,11 @@ async def topics(client: Client, name: str) -> None:
 
 
 @activity
+async def subscribers(client: Client, name: str) -> None:
+    await client.topics.publish("orders", f'"{name}"'.encode(), message_id=name, key=name)
+
+
+@activity
 async def mailboxes_and_chats(client: Client, name: str) -> None:
     await client.mailboxes.request(f"cart/{name}", name)
     await client.mailboxes.send(name, name)

@@ -102,6 +102,17 @@ async def spend(ctx: Context, name: str) -> None:
     ctx.charge(f"{name}-units", 1)
 
 
+@agent.task()
+async def run_a_command(ctx: Context, name: str) -> None:
+    async with ctx.workspace() as root:
+        await ctx.exec(["touch", name], cwd=root, check=True)
+
+
+@agent.subscribe("orders", subscription="billing")
+async def bill(ctx: Context, name: str) -> None:
+    await ctx.step(enlarge, name)
+
+
 @agent.mailbox("cart")
 async def cart(ctx: Context) -> None:
     await ctx.reply(await ctx.receive_message(), "added")

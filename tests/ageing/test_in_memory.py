@@ -10,7 +10,9 @@ from collections import Counter
 
 import pytest
 
+from agentnode.base.spending import MAX_METERED_BUDGETS
 from coord.client import Client
+from coord.integrations.model_calls import clients
 from coord.testing import LocalCluster
 from tests.ageing import application, heap
 from tests.ageing.activities import ACTIVITIES, Activity, finish, repeat
@@ -64,3 +66,11 @@ async def test_planted_leaks_are_found() -> None:
         "items in coord.client.client.Client.planted",
         "objects of _asyncio.Future",
     }
+
+
+def test_the_names_of_metered_budgets_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(clients, "metered_budgets", set())
+    for number in range(2 * MAX_METERED_BUDGETS):
+        with pytest.raises(TypeError, match="metered takes a client"):
+            clients.metered(object(), budget=f"user-{number}")
+    assert len(clients.metered_budgets) == MAX_METERED_BUDGETS

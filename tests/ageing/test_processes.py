@@ -18,6 +18,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from agentnode.replay.journal.lease_paths import BASE_VARIABLE
 from coord.client import Client, CoordError
 from tests.ageing import application, heap
 from tests.ageing.activities import ACTIVITIES, Activity, finish, repeat
@@ -31,8 +32,13 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 SETTINGS = {"snapshot_entries": 100, "keep_entries": 1, "segment_bytes": 65_536}
 
 
+async def use_a_workspace(client: Client, name: str) -> None:
+    await finish(application.run_a_command.submit(name))
+
+
 @dataclass
 class System:
+    workspaces: Path
     nodes: list[ProbedNode]
     others: dict[str, Probed]
     worker_metrics_url: str
@@ -71,10 +77,11 @@ class System:
         for name, process in self.others.items():
             sizes[name] = Counter(await process.ask("census"))
         sizes["worker"] += await self._series(self.worker_metrics_url)
+        sizes["worker"]["files"] = count_files(self.workspaces)
         for node in self.nodes:
             series = await self._series(node.metrics_url)
             assert_none(await node.cycles())
-            files = Counter(files=sum(len(names) for *_, names in os.walk(node.data)))
+            files = Counter(files=count_files(node.data))
             sizes[node.node_id] = Counter(await node.process.ask("census")) + series + files
         return Counter({f"{what} in {at}": n for at in sizes for what, n in sizes[at].items()})
 
@@ -102,12 +109,17 @@ class System:
         return found
 
 
+def count_files(folder: Path) -> int:
+    return sum(1 + len(names) for *_, names in os.walk(folder))
+
+
 @asynccontextmanager
 async def running(folder: Path, nodes: int, patch: pytest.MonkeyPatch) -> AsyncIterator[System]:
     gc.freeze()  # so that a census of this process skips the objects of other tests
     with Processes(folder) as processes:
         started = processes.start_nodes(nodes, **SETTINGS)
         patch.setenv("COORD_ENDPOINTS", ",".join(node.listen for node in started))
+        patch.setenv(BASE_VARIABLE, str(workspaces := folder / "workspaces"))
         web, metrics = free_address(), free_address()
         run = ["run", application.__name__, "--slots=32", f"--metrics-listen={metrics}"]
         others = {
@@ -119,7 +131,7 @@ async def running(folder: Path, nodes: int, patch: pytest.MonkeyPatch) -> AsyncI
             application.agent.connect(client),
             httpx.AsyncClient(base_url=f"http://{web}", timeout=60, trust_env=False) as http,
         ):
-            system = System(started, others, f"http://{metrics}/metrics", client, http)
+            system = System(workspaces, started, others, f"http://{metrics}/metrics", client, http)
             await until(system.is_working)
             yield system
 
@@ -129,7 +141,7 @@ async def test_nothing_grows(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, nodes: int, rounds: int
 ) -> None:
     async with running(tmp_path, nodes, monkeypatch) as system:
-        activities = [*ACTIVITIES.values(), system.use_the_web]
+        activities = [*ACTIVITIES.values(), system.use_the_web, use_a_workspace]
         assert_no_growth(await system.growth_from(activities, rounds))
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from agentnode import AsyncTaskContext, TaskContext, current_context
 from agentnode.base.logs import get_logger
 from agentnode.base.lost_hooks import warn_of_lost_hooks
-from agentnode.base.spending import metered_budgets
+from agentnode.base.spending import MAX_METERED_BUDGETS, metered_budgets
 from agentnode.handler.current import has_run_handlers
 from coord.integrations.model_calls.budgets import Budgets, check_budgets, prices_of
 from coord.integrations.model_calls.http import is_observable
@@ -34,7 +34,9 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     and one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`,
     so the task waits without using up an attempt.
     """
-    metered_budgets.update(prices_of(check_budgets(budget)))
+    budgets = prices_of(check_budgets(budget))
+    if len(metered_budgets) < MAX_METERED_BUDGETS:
+        metered_budgets.update(budgets)
     warn_of_lost_hooks()  # a loss may be why a client is rejected below
     given: Any = client
     if is_observable(getattr(given, "_client", None)) and hasattr(given, "with_options"):
