@@ -353,3 +353,5 @@ VITALS_LEVEL: Final = 13
 # Level 14
 IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
+PURGED_BUDGETS_LEVEL: Final = 14
+"""The cluster deletes what a purged workflow has spent of its budget."""

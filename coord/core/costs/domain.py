@@ -35,9 +35,9 @@ from coord.core.costs.state import (
 from coord.core.domain import Chore, CommandSpec, Domain
 from coord.core.history.state import history_tables
 from coord.core.state import State
+from coord.core.tasks.labels import RUN_LABEL_PREFIX
 
 MAX_SUBTRACTIONS: Final = 100  # in one command
-_OF_ONE_WORKFLOW: Final = "workflow:"  # such a label has a new value for every run
 _EXPIRED_AT_ONCE: Final = 4  # rows, which take about as long as one other timer
 
 
@@ -50,7 +50,7 @@ class SetCostLabel:
 
 
 def _validate(command: SetCostLabel, level: int) -> Rejected | None:
-    if command.label.startswith(_OF_ONE_WORKFLOW):
+    if command.label.startswith(RUN_LABEL_PREFIX):
         return invalid("label", "the label of one workflow has no totals; query its run instead")
     return validate_name("label", command.label)
 
@@ -115,7 +115,7 @@ def _track(ctx: Context, tables: CostTables, name: Name) -> bool:
 
 
 def _limit_keyed(tables: CostTables, ctx: Context, name: Name) -> None:
-    if tables.active and name not in tables.labels and not name[1].startswith(_OF_ONE_WORKFLOW):
+    if tables.active and name not in tables.labels and not name[1].startswith(RUN_LABEL_PREFIX):
         _track(ctx, tables, name)
 
 

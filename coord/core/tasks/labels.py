@@ -19,3 +19,7 @@ IDENTITY_LABELS: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL, MAILBOX_LABEL, FO
 EVENT_LABEL: Final = "coord/event"
 """The header of a queue's event, and the label of the runs that it starts: see
 `coord.core.events.publishing`."""
+
+RUN_LABEL_PREFIX: Final = "workflow:"
+"""Followed by the name of a workflow definition. The value is the ID of one run, so a budget by
+such a label applies to each run separately."""

@@ -29,6 +29,7 @@ from coord.core.workflows.evaluation.engine import (
 )
 from coord.core.workflows.evaluation.hooks import Hooks
 from coord.core.workflows.invariants import check, check_step, mark
+from coord.core.workflows.lifecycle.purged_budgets import continue_sweep, level_raised
 from coord.core.workflows.lifecycle.restore import rebuild
 from coord.core.workflows.operations import (
     approvals,
@@ -41,6 +42,7 @@ from coord.core.workflows.operations import (
     supply,
     upgrade,
 )
+from coord.core.workflows.state.budget_sweep import BUDGET_SWEEP_TIMER
 from coord.core.workflows.state.holding import VALUE_TABLES
 from coord.core.workflows.state.records import NODE_TIMER, WORKFLOW_TIMER, Job
 from coord.core.workflows.state.tables import FlowTables
@@ -54,7 +56,7 @@ def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> FlowTables:
 
 
 def _size(tables: FlowTables) -> int:
-    return tables.size
+    return tables.size + tables.budget_sweep.size
 
 
 def _jobs(tables: FlowTables) -> deque[Job]:
@@ -87,7 +89,8 @@ WORKFLOWS: Final = Domain(
         65: ReplyKind(upgrade.WorkflowUpgraded),
         170: ReplyKind(redrive.WorkflowRedriven),
     },
-    due={WORKFLOW_TIMER: workflow_due, NODE_TIMER: node_due},
+    due={WORKFLOW_TIMER: workflow_due, NODE_TIMER: node_due, BUDGET_SWEEP_TIMER: continue_sweep},
+    level_raised=level_raised,
     chore=Chore(4, has_left, run_stored_jobs),
     follow=Follow(_jobs, follow),
     steps=Steps(mark, check_step),

@@ -13,6 +13,7 @@ from coord.core.workflows.evaluation.activation import DEFAULT_WINDOW
 from coord.core.workflows.evaluation.engine import HOLD
 from coord.core.workflows.lifecycle.keys import is_in_line, is_queued, line_name
 from coord.core.workflows.lifecycle.transitions import due_of, has_pending_handlers
+from coord.core.workflows.state.budget_sweep import BUDGET_SWEEP_TIMER
 from coord.core.workflows.state.records import (
     GOES_ON,
     HANDLER_NODE,
@@ -55,6 +56,15 @@ def check(state: State) -> None:
         invariant(known, "the workflow of a task is known", (workflow_serial, place))
     _check_derived(tables)
     _check_lines(tables)
+    _check_budget_sweep(state, tables)
+
+
+def _check_budget_sweep(state: State, tables: FlowTables) -> None:
+    sweep, due_ms = tables.budget_sweep.get(), state.ctx.timers.deadline_of(BUDGET_SWEEP_TIMER, 0)
+    invariant(due_ms == (sweep and sweep.due_ms), "timer of the sweep of budgets", (due_ms, sweep))
+    is_running = sweep is not None and sweep.key is not None
+    has_candidates = tables.budget_sweep.candidates.size > 0
+    invariant(is_running or not has_candidates, "only a running sweep has candidates", sweep)
 
 
 def _check_lines(tables: FlowTables) -> None:

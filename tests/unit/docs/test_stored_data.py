@@ -53,7 +53,7 @@ EXPIRING = {
         redrives reorders rekeyings workflow_jobs workflow_waiting cache_jobs children_jobs
         controls_due dropped_boards board_wakeups dropped_board_histories lock_blocks_due
         version_moves type_catch_ups deleted_topics cost_sweeps quota_pressure conversions
-        queue_sweeps recent_queues""",
+        queue_sweeps recent_queues budget_sweeps budget_candidates""",
     "old ones are evicted": "kv_history versions retired_releases type_catalogs history_erasures",
     "there are only a few": """
         settings kv_meta kv_lease_meta schedule_totals backups history_settings evictions

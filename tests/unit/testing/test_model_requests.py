@@ -218,3 +218,15 @@ async def test_budgets_behave_as_before_until_the_cluster_is_upgraded(monkeypatc
         await running.result()
         await run(ask, ["rejected"])
         assert await totals(cluster) == (3, 2 * USED, ESTIMATE + 2 * USED)
+
+
+@pytest.mark.slow
+async def test_the_budgets_of_a_workflow_and_its_child_go_after_their_purge(cluster):
+    def spent():
+        limits = cluster._server.state_machine.state.task_tables.scheduling
+        return {name[0][1]: key.limit.budget.spent for name, key in limits.limit_keys.items()}
+
+    await (await outer.start()).result()
+    assert spent() == {"inner/budget": USED + GUESS, "outer/budget": USED + GUESS}
+    await cluster.advance(days=2)
+    assert spent() == {}

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
 from coord.core.scheduling import admission
@@ -13,10 +11,9 @@ from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.tenants import FairnessCharge
 from coord.core.tasks.attempts.booking import Booking, assumed_estimate
 from coord.core.tasks.attempts.reservations import TOKENS, key_for, reserved_limits, spending_of
+from coord.core.tasks.labels import RUN_LABEL_PREFIX
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
-
-_OF_ONE_WORKFLOW: Final = "workflow:"  # the start of the labels that key the budgets of workflows
 
 
 class Accounts:
@@ -109,4 +106,4 @@ def has_budget(tables: TaskTables, task: Task, name: str) -> bool:
 
 def _is_foreign(limit: Limit, task: Task) -> bool:
     """Return whether a limit is the budget of a workflow that the task is not a part of."""
-    return limit.by.startswith(_OF_ONE_WORKFLOW) and limit.by not in dict(task.labels)
+    return limit.by.startswith(RUN_LABEL_PREFIX) and limit.by not in dict(task.labels)

@@ -21,6 +21,7 @@ from coord.core.workflows.definitions.model import digests_of
 from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS
 from coord.core.workflows.lifecycle.guards import is_prepaid, nested_tasks
 from coord.core.workflows.lifecycle.keys import RunKeys, is_queued, join_line, leave_line, line_of
+from coord.core.workflows.lifecycle.purged_budgets import plan_sweep
 from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS, arm, stop
 from coord.core.workflows.state.history import note
 from coord.core.workflows.state.holding import (
@@ -274,6 +275,8 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     if workflow.serial in tables.tasks.blobs.owners:
         tables.tasks.blobs.left_owners.add(workflow.serial)
     release_definition(tables, workflow)
+    if tables.tasks.scheduling.limit_keys.size:
+        plan_sweep(ctx, tables)
     return max(1, (most - left) // _ROWS_A_STEP)
 
 

@@ -54,6 +54,7 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
         tables.workflows[event.workflow].log.append(revision)
     tables.size = counted_size(tables)
     count_references(ctx, tables)
+    tables.budget_sweep.put(ctx, tables.budget_sweep.get())
 
 
 def _enter_nodes(ctx: Context, tables: FlowTables) -> None:

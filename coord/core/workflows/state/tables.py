@@ -23,6 +23,7 @@ from coord.core.state import State
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.definitions.graph import NO_NODE, Graph, compiled
 from coord.core.workflows.definitions.model import values_in_node
+from coord.core.workflows.state.budget_sweep import BudgetSweepTables
 from coord.core.workflows.state.records import (
     TERMINAL,
     Added,
@@ -83,6 +84,7 @@ class FlowTables:
     __slots__ = (
         "added",
         "attributes",
+        "budget_sweep",
         "by_name",
         "definitions",
         "events",
@@ -150,6 +152,7 @@ class FlowTables:
         self.waiting: Table[WaitKey, tuple[Ref, ...]] = Table(
             "workflow_waiting", encode_waiting, decode_waiting, place=590
         )
+        self.budget_sweep = BudgetSweepTables()
         # ---- derived
         self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
         self.attributes = AttributeIndex()
@@ -176,6 +179,7 @@ class FlowTables:
             self.left,
             self.outcomes,
             self.waiting,
+            *self.budget_sweep.tables(),
         ]
 
     def left_jobs(self) -> Iterator[Job]:
