@@ -155,7 +155,7 @@ def sweeping(steps):
 @pytest.mark.parametrize("steps", [1, 2, 3])
 def test_a_run_that_starts_during_a_sweep_keeps_its_key(steps):
     world = sweeping(steps)
-    world.do(StartWorkflow("f", "flow", b""))
+    world.do(StartWorkflow("f", "waiting", b""))  # it has no task with the label yet
     world.wait(100)
     assert world.spent == {"f": 6}
 
