@@ -7,7 +7,10 @@ from collections.abc import Iterable
 from functools import partial
 
 from coord.core.base.access import Thing
+from coord.core.base.levels import IDLE_QUEUES_LEVEL
 from coord.core.domains import DOMAINS
+from coord.core.explain.counts import object_counts
+from coord.core.idle_queues.state import retention_ms
 from coord.core.state import State
 from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.node.codec.cluster import ClusterKind
@@ -19,7 +22,13 @@ from coord.node.runtime.state_quota import Usage, is_limited, remedy
 from coord.pb import cluster_pb2 as pb
 
 _PATH = "/coord.v1.Cluster/"
-_SHOWN_AS = {"kv": "keys", "auth": "access control", "children": "tasks", "journal": "tasks"}
+_SHOWN_AS = {
+    "kv": "keys",
+    "auth": "access control",
+    "children": "tasks",
+    "journal": "tasks",
+    "idle_queues": "tasks",
+}
 _WITH_VALUES = ("tasks", "workflows", "topics", "boards", "blobs")
 
 
@@ -35,6 +44,7 @@ class QuotaMethods:
         for name, kind in (
             ("Quota", ClusterKind.SET_QUOTA),
             ("DiskQuota", ClusterKind.SET_DISK_QUOTA),
+            ("IdleQueueRetention", ClusterKind.SET_IDLE_QUEUE_RETENTION),
         ):
             yield Method(f"{_PATH}Set{name}", partial(self.set, kind), needs=None, writes=True)
         yield Method(f"{_PATH}GetNamespaceQuota", self.get_namespace, needs=reads(Thing.CLUSTER))
@@ -44,14 +54,14 @@ class QuotaMethods:
         """Return the quota and its current use."""
         call.parse(pb.GetQuotaRequest)
         await self._backend.read(call)
-        return self.answer().SerializeToString()
+        return self._answer_with_counts()
 
     async def set(self, kind: ClusterKind, call: Call) -> bytes:
-        """Set a quota. Repeating this changes nothing."""
+        """Change a setting. Repeating this changes nothing."""
         backend = self._backend
         command, request_id = backend.decode(kind, call)
         accepted(await backend.submit(kind, call, command, request_id))
-        return self.answer().SerializeToString()
+        return self._answer_with_counts()
 
     async def set_namespace(self, call: Call) -> bytes:
         """Set the quota of a namespace."""
@@ -67,18 +77,27 @@ class QuotaMethods:
         state = await self._backend.read(call)
         return namespace_quota_message(state, request.namespace).SerializeToString()
 
+    def _answer_with_counts(self) -> bytes:
+        """The cluster's status has no counts, because every client asks for it."""
+        answer = self.answer()
+        for kind, count, limit in object_counts(self._backend.state):
+            answer.counts.add(kind=kind, count=count, limit=limit)
+        return answer.SerializeToString()
+
     def answer(self) -> pb.QuotaResponse:
         """Return the quota as this node sees it."""
         backend = self._backend
         state = backend.state
         memory, disk = backend.quota.usage(state, backend.leadership.members.values())
         in_memory, on_disk = _used_by(state)
+        drops_queues = state.level >= IDLE_QUEUES_LEVEL
         return pb.QuotaResponse(
             bytes=memory.used_bytes,
             limit_bytes=memory.limit_bytes,
             alarm=memory.alarm or disk.alarm,
             automatic=memory.automatic,
             usage=[_message(memory, in_memory), _message(disk, on_disk)],
+            idle_queue_retention_ms=retention_ms(state.settings) if drops_queues else 0,
         )
 
 
