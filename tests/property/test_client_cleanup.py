@@ -346,6 +346,17 @@ async def test_a_cleanup_outlasts_errors_that_calls_do_not_repeat(monkeypatch, r
         await here.check(reason)
 
 
+@pytest.mark.parametrize("reason", ["UNAUTHENTICATED", "DISK_FULL"])
+async def test_a_call_reports_why_the_cleanup_before_it_is_refused(monkeypatch, reason):
+    async with world(monkeypatch) as here:
+        here.calls.decide = lambda request: Fault(reason, "lost")
+        for _ in range(3):
+            with pytest.raises(CoordError) as error:
+                await here.client.locks.acquire("x", holder="me", wait_ms=WAIT_MS)
+            assert error.value.reason == reason
+        await here.check(reason)
+
+
 async def test_a_cleanup_ends_with_a_final_answer_or_with_its_session(monkeypatch):
     async with world(monkeypatch) as here:
         sent = []

@@ -14,6 +14,7 @@ the contender wait for that, so leaving never takes away a newer grant.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
@@ -35,6 +36,8 @@ from coord.pb.common_pb2 import RequestHeader
 
 # While this many contenders are leaving, new calls wait. That bounds what an outage can pile up.
 _MAX_LEAVING: Final = 256
+# These affect the whole client, and last until an operator acts. A cleanup outlasts them.
+_REFUSALS: Final = (ResourceExhaustedError, UnauthenticatedError)
 _Key = tuple[int, str, str, str | None]  # the session's ID, the kind, the name and the holder
 
 
@@ -98,7 +101,7 @@ class Contender:
         request = pb.ReleaseLockRequest(name=self._wanted.name, fencing_token=token)
         await self._write(RELEASE_LOCK, request, deadline)
 
-    async def leave(self) -> None:
+    async def leave(self, on_refusal: Callable[[CoordError], None]) -> None:
         """Leave the queue or release the grant. Return once the cluster has given a final answer,
         or the session has ended."""
         failures = 0
@@ -110,6 +113,8 @@ class Contender:
             except CoordError as error:
                 if self._is_final(error):
                     return
+                if isinstance(error, _REFUSALS):
+                    on_refusal(error)
             failures += 1
             await asyncio.sleep(retry_pause_s(failures))
 
@@ -140,8 +145,7 @@ class Contender:
     def _is_final(self, error: CoordError) -> bool:
         if error.reason == "LEVEL_TOO_LOW":  # a node of 0.8.0 says so while it replays its log
             return not self.session.detects_reuse
-        passing = (IndefiniteError, ResourceExhaustedError, UnauthenticatedError)
-        return not (error.retryable or isinstance(error, passing))
+        return not (error.retryable or isinstance(error, (IndefiniteError, *_REFUSALS)))
 
     def _may_arrive(self) -> list[int]:
         acked_below = self.session.acked_below()
@@ -182,6 +186,7 @@ class Contenders:
         self._active: dict[_Key, Contender] = {}
         self._leaving: dict[_Key, asyncio.Future[None]] = {}  # by a release, or in the background
         self._slots = asyncio.Semaphore(_MAX_LEAVING)  # all grants can be lost at the same time
+        self._next_refusal: asyncio.Future[CoordError] | None = None  # of any cleanup
 
     def holds(self, wanted: Wanted) -> bool:
         """Return whether the caller's code has this holder's grant."""
@@ -189,11 +194,20 @@ class Contenders:
         return key in self._active and self._active[key].token > 0
 
     async def begin_call(self, session: Session, wanted: Wanted, deadline: Deadline) -> Contender:
-        """Wait until a contender may ask for a grant. The caller must call `end_call`."""
+        """Wait until a contender may ask for a grant. The caller must call `end_call`.
+
+        If the cluster refuses a cleanup meanwhile, raise that error, as this call would."""
         key = (session.session_id, wanted.kind, wanted.name, wanted.holder)
         while key in self._leaving or len(self._leaving) >= _MAX_LEAVING:
             leaving = self._leaving.get(key) or next(reversed(self._leaving.values()))
-            if (await asyncio.wait({leaving}, timeout=deadline.remaining_s))[1]:
+            refusal = self._next_refusal or asyncio.get_running_loop().create_future()
+            self._next_refusal = refusal
+            await asyncio.wait(
+                (leaving, refusal), timeout=deadline.remaining_s, return_when="FIRST_COMPLETED"
+            )
+            if refusal.done():
+                raise refusal.result().copy()
+            if not leaving.done():
                 raise UnavailableError(
                     f"could not request {wanted.name!r} within {deadline.timeout_ms} ms: the "
                     "cluster has not confirmed the end of an earlier attempt. Try again",
@@ -236,7 +250,12 @@ class Contenders:
 
     async def _leave(self, contender: Contender) -> None:
         async with self._slots:
-            await contender.leave()
+            await contender.leave(self._report_refusal)
+
+    def _report_refusal(self, error: CoordError) -> None:
+        refusal, self._next_refusal = self._next_refusal, None
+        if refusal is not None:
+            refusal.set_result(error)
 
     async def close(self) -> None:
         tasks = [one for one in self._leaving.values() if isinstance(one, asyncio.Task)]
