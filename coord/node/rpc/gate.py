@@ -36,7 +36,7 @@ _ALWAYS_SERVED: Final = frozenset(
         "/coord.v1.Stream/Calls",
     }
 )
-# It checks itself whether the state is complete, and explains how to save a node without a quorum.
+# This method has its own check, whose error explains how to back up a node without a quorum.
 _BACKUP: Final = "/coord.v1.Backups/CreateBackup"
 _RESTORE_POLL_S: Final = 0.02
 
