@@ -184,7 +184,8 @@ class Contenders:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
         self._active: dict[_Key, Contender] = {}
-        self._leaving: dict[_Key, asyncio.Future[None]] = {}  # by a release, or in the background
+        self._leaving: dict[_Key, asyncio.Task[None]] = {}
+        self._releases: dict[_Key, asyncio.Future[None]] = {}  # that their callers still await
         self._slots = asyncio.Semaphore(_MAX_LEAVING)  # all grants can be lost at the same time
         self._next_refusal: asyncio.Future[CoordError] | None = None  # of any cleanup
 
@@ -198,8 +199,7 @@ class Contenders:
 
         If the cluster refuses a cleanup meanwhile, raise that error, as this call would."""
         key = (session.session_id, wanted.kind, wanted.name, wanted.holder)
-        while key in self._leaving or len(self._leaving) >= _MAX_LEAVING:
-            leaving = self._leaving.get(key) or next(reversed(self._leaving.values()))
+        while (leaving := self._blocker_of(key)) is not None:
             refusal = self._next_refusal or asyncio.get_running_loop().create_future()
             self._next_refusal = refusal
             await asyncio.wait(
@@ -220,6 +220,12 @@ class Contenders:
         contender.calls += 1
         return contender
 
+    def _blocker_of(self, key: _Key) -> asyncio.Future[None] | None:
+        own = self._leaving.get(key) or self._releases.get(key)
+        if own is None and len(self._leaving) >= _MAX_LEAVING:
+            return next(reversed(self._leaving.values()))
+        return own
+
     def end_call(self, contender: Contender) -> None:
         contender.calls -= 1
         self.review(contender)
@@ -227,13 +233,13 @@ class Contenders:
     async def release(self, contender: Contender, token: int, deadline: Deadline) -> None:
         """Release a grant that the code no longer holds. If that fails, the contender leaves."""
         key = contender.key
-        ended = self._leaving[key] = asyncio.get_running_loop().create_future()
+        ended = self._releases[key] = asyncio.get_running_loop().create_future()
         contender.calls += 1
         try:
             await contender.release(token, deadline)
         finally:
-            if self._leaving.get(key) is ended:
-                del self._leaving[key]
+            if self._releases.get(key) is ended:
+                del self._releases[key]
             ended.set_result(None)
             self.end_call(contender)
 
@@ -258,7 +264,7 @@ class Contenders:
             refusal.set_result(error)
 
     async def close(self) -> None:
-        tasks = [one for one in self._leaving.values() if isinstance(one, asyncio.Task)]
+        tasks = [*self._leaving.values()]
         for task in tasks:
             task.cancel()
         if tasks:

@@ -74,8 +74,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "cleanup-overlaps-a-retry",
         _CONTENDERS,
-        "while key in self._leaving or len(",
-        "while len(",
+        "own = self._leaving.get(key) or self._releases.get(key)",
+        "own = self._releases.get(key)",
         _CLEANUP,
     ),
     mutant(
