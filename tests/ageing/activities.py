@@ -72,6 +72,7 @@ async def durable_calls(client: Client, name: str) -> None:
 async def children_and_workflows(client: Client, name: str) -> None:
     await finish(app.call_children.submit(name))
     await finish(app.fan_out.start(name, id=name, attributes={name: name}))
+    await finish(app.budgeted.start(name, id=f"{name}-budgeted"))
 
 
 @activity

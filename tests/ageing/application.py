@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agentnode import Agent, Concurrency, Context, Debounce, Node, Results, key
+from agentnode import Agent, Concurrency, Context, Debounce, Node, Results, WorkflowBudget, key
 from coord.integrations.chat import Turn, chat_task
 
 DAY_MS = 86_400_000
@@ -111,6 +111,16 @@ async def run_a_command(ctx: Context, name: str) -> None:
 @agent.subscribe("orders", subscription="billing")
 async def bill(ctx: Context, name: str) -> None:
     await ctx.step(enlarge, name)
+
+
+@agent.task()
+async def spend_in_a_workflow(ctx: Context, name: str) -> None:
+    ctx.charge("budgeted/budget", 1)
+
+
+@agent.workflow(budget=WorkflowBudget(100))
+def budgeted(name: str) -> Node[None]:
+    return spend_in_a_workflow.node(name)
 
 
 @agent.mailbox("cart")
