@@ -369,7 +369,7 @@ async def test_a_cleanup_ends_with_a_final_answer_or_with_its_session(monkeypatc
         await asyncio.sleep(1_000)
         assert sent.count("denied") == 2
         contenders = here.client.locks._grants._contenders
-        assert not (contenders._active or contenders._leaving or contenders._releases)
+        assert contenders._active == contenders._leaving == contenders._releases == {}
 
 
 async def test_an_outage_does_not_pile_up_cleanups(monkeypatch):
