@@ -91,6 +91,7 @@ async def test_doctor_finds_the_faulty_node_and_works_while_the_cluster_fails(
         assert has(found, "problem quorum n3: no response"), found
         assert any(" disk-sync n1: a sync takes" in one for one in found), found
         assert has(found, "skipped quotas : queue quotas not checked: the cluster has no leader")
+        assert has(found, "skipped hold : hold not checked: the cluster has no leader")
     finally:
         await cluster.stop_all()
 

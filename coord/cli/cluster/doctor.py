@@ -131,7 +131,7 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
-        evidence.counts = _NO_LEADER
+        evidence.counts = evidence.partial = _NO_LEADER
     evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 

@@ -119,6 +119,7 @@ class Evidence:
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
     comparison: Comparison = field(default_factory=Comparison)
+    partial: Missing | None = None  # why `status` may come from a log that is not replayed yet
 
     @property
     def reachable(self) -> list[MemberStatus]:
@@ -658,6 +659,8 @@ def _backups(evidence: Evidence) -> Iterator[Result]:
         if isinstance(level, FeatureLevel) and level.level < BACKUPS_LEVEL:
             advice = "Upgrade all nodes, and run `coord cluster level raise`."
             yield _skipped("backup age", Missing("the cluster does not record backups yet", advice))
+        elif evidence.partial:
+            yield _skipped("backup age", evidence.partial)
         elif not backup.failed_unix_ms:
             advice = "Run `coord backup create`" + (
                 ", or wait for the schedule." if backup.interval_ms else _SCHEDULE_ADVICE
@@ -684,7 +687,10 @@ def _hold(evidence: Evidence) -> Iterator[Result]:
             "the cluster is on hold after a restore, and assigns no tasks",
             "Check which tasks may already have run, then run `coord cluster resume`.",
         )
-    yield Result(Status.OK, "not on hold")
+    elif evidence.partial:
+        yield _skipped("hold", evidence.partial)
+    else:
+        yield Result(Status.OK, "not on hold")
 
 
 def _ownership(evidence: Evidence) -> Iterator[Result]:

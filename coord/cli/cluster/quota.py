@@ -7,12 +7,13 @@ from typing import Annotated
 
 import typer
 
-from coord.cli.amounts import period_ms, size_bytes
+from coord.cli.amounts import size_bytes
 from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
+from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
 from coord.client import Quota
-from coord.common.durations import period_text
+from coord.common.durations import parse_ms, period_text
 from coord.common.terminal.options import whole
 
 app = group("quota", "Size and quotas of the cluster's state.")
@@ -52,13 +53,17 @@ async def idle_queues(
     cli: Remote,
     retention: Annotated[
         str,
-        typer.Argument(metavar="DURATION", help="Retention period, such as 1h. The default is 1d."),
+        typer.Argument(metavar="DURATION", help="Period from 1s to 366d. The default is 1d."),
     ],
 ) -> None:
     """Set how long queues without settings, tasks or workers are kept after their last use.
 
     The 1,000 most recently used ones stay indefinitely."""
-    retention_ms = period_ms(retention, "DURATION")
+    retention_ms = parse_ms(retention) or 0
+    if not 1_000 <= retention_ms <= 366 * 86_400_000:
+        raise CommandError(
+            f"DURATION must be from 1s to 366d, such as 1h, not {retention!r}", USAGE
+        )
     async with cli.client() as client:
         _show(cli, await client.cluster.set_idle_queue_retention(retention_ms))
 

@@ -131,7 +131,10 @@ async def acquire(
     executable and the word after -- is not, CMD starts at the second word.
 
     With --detach, every argument is a name, and all are acquired or none. They stay held until
-    `coord lock release --holder` or for --ttl-ms, and repeating the command renews them."""
+    `coord lock release --holder` or for --ttl-ms, and repeating the command renews them. A
+    holder's other commands cannot include the same names. A single name waits in its queue, but
+    several do not, so other callers can overtake them. If the command fails, it releases what it
+    has acquired, or prints the command that does."""
     words = [name, *(command or ())]
     if detach:
         if _SEPARATOR in words[1:]:

@@ -388,3 +388,9 @@ def test_a_lost_node_without_tls_is_replaced_with_one_command() -> None:
 def test_two_voters_get_advice_but_no_warning(count: int) -> None:
     quorum = examine(evidence(status={"members": evidence().status.members[:count]}))[0]
     assert (quorum.status, "Add a third node" in quorum.advice) == (Status.OK, count == 2)
+
+
+def test_a_state_that_may_be_partial_proves_no_absence() -> None:
+    findings = examine(evidence(status={"backup": BackupStatus()}, partial=Missing("why", "what")))
+    found = {one.check: one.status for one in findings}
+    assert (found["backups"], found["hold"]) == (Status.SKIPPED, Status.SKIPPED)

@@ -150,6 +150,8 @@ def test_the_retention_of_idle_queues_is_set(cli: Cli) -> None:
     )
     assert cli("quota", "idle-queues", "5s", "-o", "json").json["idle_queue_retention_ms"] == 5_000
     assert re.search(r"idle queues kept for:? +2 ?h", cli("quota", "idle-queues", "2h").out)
+    for wrong in ("0", "500ms", "367d"):
+        assert "from 1s to 366d" in cli("quota", "idle-queues", wrong).err
 
 
 def test_the_quota_of_a_namespace_is_shown_and_set(cli: Cli) -> None:

@@ -15,7 +15,7 @@ LASTING = {
     "Exclusions of queues": "history_excluded",
     "Named limits": "limits",
     "Budgets of single keys": "budget_overrides",
-    "Spending of each key": "limit_keys",
+    "What each key has spent": "limit_keys",
     "Workflow definitions": "definitions",
     "Schedules": "schedules",
     "Topics and chat": "topics",
