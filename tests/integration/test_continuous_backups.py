@@ -163,6 +163,8 @@ async def test_backups_under_a_retention_lock_keep_their_log(tmp_path, monkeypat
     async with BackedUpNodes(tmp_path, backup_keep=1) as nodes:
         await nodes.serving()
         before_ms, attempts = await nodes.stored(), []
+        async with nodes.client() as client:
+            await client.kv.put("k", "between two backups")
 
         def refusing(_, name):
             attempts.append(name)
