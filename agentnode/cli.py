@@ -62,6 +62,7 @@ from agentnode.runners.process_pool import IsolatingRunner
 from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import endpoints_of
 from coord.common.durations import parse_ms
+from coord.common.processes.file_limit import allow_many_files, restore_file_limit
 from coord.common.terminal.interrupts import take_interrupts
 from coord.common.terminal.options import version_of
 from coord.common.terminal.systems import is_posix, needs_posix
@@ -490,6 +491,7 @@ def _serve(
         if isinstance(runner, RegistryRunner):
             sys.setswitchinterval(_SWITCH_INTERVAL_S)
         _collect_less_often()
+        allow_many_files()
         with asyncio.Runner(loop_factory=new_loop) as loop:
             loop.run(
                 serve(
@@ -519,6 +521,7 @@ def _serve(
 def _restart() -> NoReturn:
     """Run the same command again in this process, without the threads that hang."""
     identity.put_back()
+    restore_file_limit()
     options = [option for option in sys.orig_argv[1:] if option]
     os.execv(sys.executable, [sys.executable, *options])
 

@@ -31,6 +31,7 @@ from agentnode.worker.pause_guard import PauseGuard
 from agentnode.worker.startup import open_session
 from agentnode.worker.worker import Worker
 from coord.client import Client, CoordError, NotFoundError
+from coord.common.processes.file_limit import allow_many_files
 
 # The embedded store notices by itself when a process dies, so it can tolerate a blocked script or
 # notebook. A hung server must still lose its tasks to the other processes soon.
@@ -78,6 +79,7 @@ async def working(
         queues=config.queues,
         slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     )
+    allow_many_files()
     with logging_quietly(), default_signals_in_forks(), sentinels():
         async with client, aclosing(HostedRunner(registry)) as runner, AsyncExitStack() as stack:
             await _connect(client, config)

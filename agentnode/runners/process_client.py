@@ -21,6 +21,7 @@ from agentnode.base.process_groups import Kind, own_groups, variables_for
 from agentnode.base.work.trees import has_detached_child, kill_trees
 from agentnode.config import SILENT_LEASES, SILENT_S
 from agentnode.runners.lease_feed import LeaseFeed
+from coord.common.processes.file_limit import file_limit_variables
 
 MAX_LINE_BYTES: Final = 2**31  # a claim can carry several large values, in base64
 PULSE_S: Final = 2.0  # how often the process shows that its event loop runs
@@ -180,6 +181,7 @@ class HandlerProcess:
         feed, their_feed = map(stack.enter_context, socket.socketpair(type=socket.SOCK_DGRAM))
         inherited = os.environ if self._main == _MAIN else identity.original_environment()
         environment = identity.environment_for(self._target) or inherited
+        own = variables_for(own_groups().fd, shared=True) | file_limit_variables()
         with theirs, their_feed:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, *_COMMAND, self._main),
@@ -188,7 +190,7 @@ class HandlerProcess:
                 pass_fds=(theirs.fileno(), their_feed.fileno(), own_groups().fd),
                 start_new_session=True,
                 cwd=folder,
-                env={**environment, **variables_for(own_groups().fd, shared=True)},
+                env={**environment, **own},
             )
         stack.callback(own_groups().remove, own_groups().add(Kind.HANDLERS, self._process.pid))
         self._group = self._process.pid

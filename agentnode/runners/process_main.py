@@ -45,6 +45,7 @@ from agentnode.runners.process_client import MAX_LINE_BYTES, PULSE_S
 from agentnode.runners.quarantine import is_suspect
 from coord.client import Client
 from coord.client.tasks.emitting import Emitter
+from coord.common.processes.file_limit import inherit_file_limit
 from coord.common.tracing.export import flush
 from coord.pb.output_pb2 import EmitItem
 from coord.pb.task_pb2 import ItemResult
@@ -320,6 +321,7 @@ def main(load: Callable[[str], Registry] = load_registry) -> None:
     fd, lease_fd, reference, log_format, log_level = sys.argv[1:]
     logs.configure(log_format, log_level)
     os.set_inheritable(own_groups().fd, False)
+    inherit_file_limit()
     identity.receive()  # before the handlers are loaded, which may make clients
     registry: Registry | LoadError
     try:

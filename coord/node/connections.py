@@ -6,29 +6,14 @@ files that the process may have, and never all of them."""
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import resource
 from typing import Final
 
-# macOS reports no hard limit, but may refuse more than its OPEN_MAX, which is the second number.
-_WANTED_FILES: Final = (65_536, 10_240)
 _SHARE_OF_CLIENTS: Final = 0.75
 _MAX_CONNECTIONS: Final = 32_768  # one takes some 30 KB
 _LOOK_AGAIN_S: Final = 5.0
 _MANY: Final = 1_000
-
-
-def allow_many_files() -> None:
-    """Raise the limit of open files of this process, as far as the system allows it."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for files in _WANTED_FILES:
-        wanted = files if hard == resource.RLIM_INFINITY else min(hard, files)
-        if soft == resource.RLIM_INFINITY or soft >= wanted:
-            return
-        with contextlib.suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-            return
 
 
 def max_client_connections() -> int:

@@ -182,7 +182,7 @@ class Node:
     def _compare_with_peers(self, replicator: PySyncObjReplicator) -> None:
         server, vitals = self.server, replicator.vitals
         server.clock.peers = vitals.clock
-        server.history.may_expire = server.clock.is_checked
+        server.history.may_expire = server.clock.is_confirmed
         vitals.is_backing_up = lambda: server.backend.backups.running > 0
         probing = probe_peers(replicator, vitals, self.config.election_timeout_ms / 1000)
         self._watching.append(asyncio.create_task(probing, name="port-probes"))

@@ -62,7 +62,7 @@ class NodeSecurity:
             asyncio.get_running_loop().time, burst=1, interval_s=_WARN_AGAIN_S
         )
         self._failed_looks = 0
-        self.authority = NodeAuthority(directory, cluster_id, self._now)
+        self.authority = NodeAuthority(directory, cluster_id, self._signing_time)
         self.ask_leader: AskLeader = _nobody
         self._renew_at_s = self._upgrade_at_s = 0.0
         self._use(self.certificates.files)
@@ -83,7 +83,7 @@ class NodeSecurity:
     async def watch(self) -> None:
         """Follow the files until cancelled."""
         while True:
-            if self._clock.is_checked():  # a certificate dated in the future would lock it out
+            if self._clock.is_checked():
                 await self._renew()
             self._warn_if_it_expires_soon()
             await asyncio.sleep(LOOK_AGAIN_S)
@@ -106,7 +106,7 @@ class NodeSecurity:
             self._upgrade_at_s = now_s + RETRY_UPGRADE_S  # there may be no leader yet
         try:
             if await asyncio.to_thread(self.authority.can_sign):
-                await asyncio.to_thread(self.authority.renew_own, self._now())
+                await asyncio.to_thread(self.authority.renew_own, self._signing_time())
             elif await asyncio.to_thread(self.authority.is_renewable):
                 await self._renew_through_leader()
         except (OSError, ValueError) as error:
@@ -127,7 +127,14 @@ class NodeSecurity:
             self._log.info("node.certificates_replaced", expires_at=str(self.expires_at))
 
     def _now(self) -> dt.datetime:
-        return utc_now() + dt.timedelta(milliseconds=self._clock.correction_ms())
+        return self._as_date(self._clock.corrected_ms())
+
+    def _signing_time(self) -> dt.datetime:
+        """A certificate that is dated by a clock in the future would lock its node out."""
+        return self._as_date(self._clock.wall_ms())
+
+    def _as_date(self, unix_ms: int) -> dt.datetime:
+        return utc_now() + dt.timedelta(milliseconds=unix_ms - self._clock.machine_ms())
 
     def _use(self, files: NodeFiles) -> None:
         self._pem = Pem(files.roots, files.certificate, files.key)

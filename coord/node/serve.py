@@ -8,8 +8,8 @@ from collections.abc import Callable
 from contextlib import redirect_stderr
 
 from coord.common.escapes import escape_text
+from coord.common.processes.file_limit import allow_many_files
 from coord.node.config import ServerConfig
-from coord.node.connections import allow_many_files
 from coord.node.node import CannotStartError, Hardware, Node
 from coord.node.runtime.logs import nonblocking_stderr
 

@@ -15,8 +15,9 @@ import structlog
 
 from coord.client.transport.errors import CoordError, UnavailableError
 from coord.client.transport.roots import Speaks, greet, roots_of
+from coord.common.processes.file_limit import allow_many_files
 from coord.localcluster.web import CONTROL_VARIABLE
-from coord.node.connections import allow_many_files, max_client_connections
+from coord.node.connections import max_client_connections
 from coord.node.runtime.logs import Format, nonblocking_stderr, set_up_logs
 from coord.security.tokens import fingerprint_in
 from coord.web.context import Web

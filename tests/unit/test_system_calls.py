@@ -16,8 +16,8 @@ import pytest
 from coord.cli.keys import grants
 from coord.cli.output import Format, Output
 from coord.common.processes import table
+from coord.common.processes.file_limit import allow_many_files
 from coord.localcluster import processes
-from coord.node.connections import allow_many_files
 from coord.replication.host import responsive_clock
 from coord.storage.wal.filesystem import OsFileSystem
 from coord.testing.virtual_time import VirtualTime

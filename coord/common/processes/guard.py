@@ -310,11 +310,16 @@ def _with_prefix(prefix: str) -> dict[str, str]:
     return {name[len(prefix) :]: os.environ[name] for name in os.environ if name.startswith(prefix)}
 
 
-def main(policy: str, inherited: str, owner: str) -> None:
+def main(policy: str, inherited: str, owner: str, file_limit: str = "") -> None:
     import fcntl
 
     link = fcntl.fcntl(int(inherited), fcntl.F_DUPFD_CLOEXEC, 3)  # `select` needs a low number
     os.close(int(inherited))
     os.set_blocking(link, False)
+    if file_limit:
+        import resource
+
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (int(file_limit), hard))
     Guard(policy, link, int(owner)).run()
     os._exit(0)

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from coord.common.processes import guard
+from coord.common.processes.file_limit import original_file_limit
 from coord.common.processes.table import Status, status_of
 from coord.common.processes.tree import Tree
 
@@ -56,7 +57,7 @@ class Guarded:
 
     `env` is the command's whole environment, by default that of this process. Start `argv` with
     `options`, which has `env`, `pass_fds` and `start_new_session`. The command inherits the guard's
-    working directory and descriptors."""
+    working directory and descriptors, and gets this process's original limit on open files."""
 
     def __init__(
         self, command: Sequence[str], policy: Policy, env: Mapping[str, str] | None = None
@@ -71,7 +72,7 @@ class Guarded:
         self._guard = self._guard_started = 0
         fd = self._theirs.fileno()
         self.argv = [sys.executable, "-ISXutf8", "-c", _PROGRAM, _DIRECTORY]
-        self.argv += [policy.value, str(fd), str(os.getpid())]
+        self.argv += [policy.value, str(fd), str(os.getpid()), str(original_file_limit() or "")]
         self.options: dict[str, Any] = {
             "env": variables,
             "pass_fds": (fd,),

@@ -12,11 +12,11 @@ from typing import Final, NoReturn
 
 import structlog
 
+from coord.common.processes.file_limit import allow_many_files
 from coord.embedded.directory import GONE, LOCK, LOG
 from coord.embedded.launch import READY
 from coord.embedded.sockets import socket_directory
 from coord.node.codec.errors import UnknownCommandError
-from coord.node.connections import allow_many_files
 from coord.node.embedded.node import EmbeddedNode
 from coord.node.runtime.failed_entry import EntryFailedError
 from coord.node.runtime.logs import set_up_logs

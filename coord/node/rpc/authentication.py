@@ -22,6 +22,7 @@ import structlog
 
 from coord.common.ratelimit import LogLimiter, Rates
 from coord.common.records import NamedTuple
+from coord.core.auth.authorize import valid_grants
 from coord.core.auth.queries import (
     get_token,
     is_certificate_revoked,
@@ -29,6 +30,7 @@ from coord.core.auth.queries import (
     principal_of_secret,
     user_behind,
 )
+from coord.core.auth.records import TokenKind
 from coord.core.auth.state import auth_tables
 from coord.core.base.access import ANONYMOUS, INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.state import State
@@ -44,7 +46,9 @@ from coord.node.rpc.call import (
 from coord.node.rpc.credentials import credentials_in, secret_hash_in
 from coord.node.rpc.intake import UNREAD_BYTES
 from coord.node.runtime import errors
+from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.errors import CallError, Code, ServiceReason
+from coord.node.runtime.parts import Leadership
 from coord.node.runtime.shares import Shares
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.forward_keys import ForwardKeys
@@ -92,7 +96,8 @@ class Authenticator:
         secrets: Secrets,
         host: ReplicatedStateMachine,
         note: Callable[[Call, CallError], None],
-        wall_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
+        clock: ClusterClock,
+        leadership: Leadership,
         age_ms: Callable[[], int | None] = lambda: 0,
     ) -> None:
         self._age_ms = age_ms
@@ -101,7 +106,8 @@ class Authenticator:
         self._secured = secrets.secured
         self._host = host
         self._note = note
-        self._wall_ms = wall_ms
+        self._clock = clock
+        self._leadership = leadership
         self._log = structlog.get_logger("coord.rpc")
         self._limiter = LogLimiter(time.monotonic)
         self._failures = Rates(time.monotonic, burst=_FAILURES, per_s=_FAILURES_PER_S)
@@ -123,13 +129,26 @@ class Authenticator:
             return errors.unknown_forwarder(caller.forwarder)
         if caller.principal in (ANONYMOUS, INTERNAL):
             return None
-        if caller.expires_unix_s * 1_000 <= self._wall_ms():
+        if caller.expires_unix_s * 1_000 <= self._clock.corrected_ms():
             return errors.unauthenticated("the credentials of this connection have expired")
         if caller.serial and is_certificate_revoked(self._host.state, caller.serial):
             return errors.unauthenticated(REVOKED)
-        if user_behind(self._host.state, caller.principal) is None:
+        if self._user_of(caller.principal) is None:
             return errors.unauthenticated(UNKNOWN_TOKEN)
         return None
+
+    def _user_of(self, principal: Principal) -> str | None:
+        """Like `user_behind`, but a token must also be valid by the leader's clock, which is ahead
+        of the log while no majority confirms it. A login that was issued meanwhile is exempt, or
+        every new one might be refused. It ends by the time of the log."""
+        grants = valid_grants(self._host.state, principal)
+        if grants is None:
+            return None
+        token, clock = grants.token, self._clock
+        if token and 0 < token.expires_wall_ms <= clock.leaders_ms(self._leadership.leader_id):
+            is_exempt = token.kind is TokenKind.LOGIN and clock.is_in_dispute(token.created_wall_ms)
+            return grants.user if is_exempt else None
+        return grants.user
 
     # ---- calls that other nodes forward
 
@@ -158,7 +177,7 @@ class Authenticator:
         return not is_certificate_revoked(self._host.state, _serial_of(certificate))
 
     def _named(self, principal: Principal, forwarder: str) -> Caller | None:
-        user = user_behind(self._host.state, principal)
+        user = self._user_of(principal)
         return None if user is None else Caller(principal, forwarder, user, principal.kind)
 
     # ---- callers that show credentials
@@ -181,13 +200,11 @@ class Authenticator:
 
     def _of_secret(self, secret_hash: bytes, serial: str) -> Caller | None:
         """Return the caller that a token stands for, on a connection with this certificate. Tokens
-        end by the time of the cluster, so a node whose own clock is wrong lets nobody in for
-        longer, or for less long."""
-        state = self._host.state
-        principal = principal_of_secret(state, secret_hash, 0)
-        if principal is None:
+        end by the time of the log and of the leader, so a follower's own clock has no effect."""
+        principal = principal_of_secret(self._host.state, secret_hash, 0)
+        if principal is None or (user := self._user_of(principal)) is None:
             return None
-        return Caller(principal, None, user_behind(state, principal) or "", TOKEN, serial)
+        return Caller(principal, None, user, TOKEN, serial)
 
     async def _when_known(
         self, call: Call, find: Callable[[], Caller | None], why: str = UNKNOWN_TOKEN

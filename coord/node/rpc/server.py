@@ -228,7 +228,8 @@ class RpcServer:
             self._secrets(),
             self.state_machine,
             self._audit.refused,
-            wall_ms=self.clock.wall_ms,
+            self.clock,
+            self.leadership,
             age_ms=self.replicator.age_ms,
         )
         self._callers = StreamCallers(self.authenticator.problem, asyncio.get_running_loop())

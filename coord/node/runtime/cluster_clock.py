@@ -7,6 +7,9 @@ cannot write anything, because nobody can renew a lease then.
 
 In a restored cluster, cluster time lags behind the stamps by the time spent on hold
 (`coord.core.cluster.hold`).
+
+Entries also carry Unix time, by which tokens end, schedules fire and budgets start a new period.
+None of that can be undone, so `wall_ms` never follows a single clock into the future.
 """
 
 from __future__ import annotations
@@ -20,7 +23,11 @@ class PeerClocks(Protocol):
     """See `coord.replication.raft.vitals.clock.MajorityClock`."""
 
     def correct(self, own_ms: int) -> int: ...
+    def is_confirmed(self, own_ms: int) -> bool: ...
     def is_checked(self, own_ms: int) -> bool: ...
+    def reached_ms(self, own_ms: int, logged_ms: int) -> int: ...
+    def time_of(self, node_id: str | None, own_ms: int) -> int: ...
+    def disputed_for_ms(self) -> int | None: ...
 
 
 class ClusterClock:
@@ -34,6 +41,7 @@ class ClusterClock:
         self._monotonic_ns = monotonic_ns
         self._wall_ns = wall_ns
         self.peers: PeerClocks | None = None
+        self.logged_wall_ms = 0  # of the last applied entry
         self._running = False
         self._last_stamp_ms = 0
         self._base_ms = 0
@@ -63,19 +71,40 @@ class ClusterClock:
         return self._base_ms + (self._monotonic_ns() - self._base_ns) // 1_000_000
 
     def wall_ms(self) -> int:
-        """Return Unix time, for timestamps, calendars and the expiry of tokens and history. A
-        majority of the nodes overrules this machine's clock if that is far off."""
+        """Return Unix time, for log entries and for anything else that lasts. While no majority of
+        the voters agrees on the time, this may be too early, but not too late."""
+        own_ms = self._wall_ns() // 1_000_000
+        if self.peers is None:
+            return own_ms
+        return self.peers.reached_ms(own_ms, self.extrapolated_wall_ms())
+
+    def extrapolated_wall_ms(self) -> int:
+        """Return the Unix time of the last applied entry plus the cluster time since then, or 0
+        before the first entry."""
+        return self.logged_wall_ms and self.logged_wall_ms + self.stamp_ms() - self._last_stamp_ms
+
+    def corrected_ms(self) -> int:
+        """Return this machine's Unix time, unless a majority overrules it. It may be too late, so
+        it can justify a refusal, but nothing that lasts."""
         own_ms = self._wall_ns() // 1_000_000
         return own_ms if self.peers is None else self.peers.correct(own_ms)
+
+    def leaders_ms(self, leader_id: str | None) -> int:
+        """Return the leader's `corrected_ms`, or 0 if the log shows all that is known of it."""
+        return 0 if self.peers is None else self.peers.time_of(leader_id, self.machine_ms())
 
     def machine_ms(self) -> int:
         """Return the Unix time that this machine's clock shows, right or wrong."""
         return self._wall_ns() // 1_000_000
 
-    def correction_ms(self) -> int:
-        """Return what must be added to this machine's time to get `wall_ms`."""
-        own_ms = self.machine_ms()
-        return 0 if self.peers is None else self.peers.correct(own_ms) - own_ms
+    def is_confirmed(self) -> bool:
+        """Return whether a majority of the voters agrees with `wall_ms`."""
+        return self.peers is None or self.peers.is_confirmed(self.machine_ms())
+
+    def is_in_dispute(self, wall_ms: int) -> bool:
+        """Return whether the voters' clocks have disagreed ever since this value of `wall_ms`."""
+        disputed_ms = None if self.peers is None else self.peers.disputed_for_ms()
+        return disputed_ms is not None and self.wall_ms() - wall_ms <= disputed_ms
 
     def is_checked(self) -> bool:
         """Return False while a node that has just started waits for the time of its peers."""

@@ -126,6 +126,7 @@ class ReplicatedStateMachine:
             self.values.note_referenced(self.machine.state.ctx.refs.size)
             ctx = self.machine.state.ctx
             self._clock.on_applied(ctx.now_ms + ctx.held_ms)
+            self._clock.logged_wall_ms = ctx.wall_ms
             if ctx.session_timers is not ctx.timers:  # a restored cluster
                 self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
             for callback in self._on_applied:
@@ -168,6 +169,7 @@ class ReplicatedStateMachine:
             self.values.note_referenced(machine.state.ctx.refs.size)
             ctx = machine.state.ctx
             self._clock.restored(ctx.session_ms)
+            self._clock.logged_wall_ms = ctx.wall_ms
             self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
             for callback in self._on_restored:
                 callback()

@@ -30,7 +30,7 @@ class ProblemLog:
         self._snapshot_problem = ""  # as logged last
         self._value_problem = ""  # as logged last
         self._faults: Mapping[str, str] = {}  # as logged last
-        self._is_unreachable = self._clock_is_wrong = False  # as logged last
+        self._is_unreachable = self._clock_is_wrong = self._is_disputed = False  # as logged last
         self._stood_term = self._led_term = 0  # the latest candidacy; the term while it leads
 
     def role_changed(self, replica: Replica) -> None:
@@ -56,6 +56,7 @@ class ProblemLog:
         self._report_stores(replica.health.faults)
         self._report_port(is_unreachable=replica.vitals.is_unreachable)
         self._report_clock(replica.vitals.clock_error_ms)
+        self._report_dispute(is_disputed=replica.vitals.clock.disputed_for_ms() is not None)
 
     def _report_port(self, *, is_unreachable: bool) -> None:
         if is_unreachable == self._is_unreachable:
@@ -83,6 +84,19 @@ class ProblemLog:
             self._limiter.log(self._log.warning, "clock_wrong", why=why)
         else:
             self._limiter.log(self._log.info, "clock_no_longer_overruled")
+
+    def _report_dispute(self, *, is_disputed: bool) -> None:
+        if is_disputed == self._is_disputed:
+            return
+        self._is_disputed = is_disputed
+        if is_disputed:
+            why = (
+                "no majority of the voters agrees on the time, so schedules may run late and valid "
+                "tokens may be refused; run `coord doctor`, and synchronize the clocks with NTP"
+            )
+            self._limiter.log(self._log.warning, "time_disputed", why=why)
+        else:
+            self._limiter.log(self._log.info, "time_no_longer_disputed")
 
     def _report_stores(self, faults: Mapping[str, str]) -> None:
         """Report each change in the faults of the node's stores."""

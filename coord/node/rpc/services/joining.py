@@ -49,7 +49,8 @@ class NodeJoins:
         request = call.parse(pb.JoinRequest)
         await asyncio.to_thread(self._signer)  # before the token is used up
         secret_hash = hash_of(request.secret)
-        token = join_token(await self._backend.newest(), secret_hash, self._backend.clock.wall_ms())
+        state = await self._backend.newest()
+        token = join_token(state, secret_hash, self._backend.clock.corrected_ms())
         if token is None:
             error = refusal(join_refused("unknown_join_token", request.node_id))
             self._backend.rules.refused(call, error, request.node_id)

@@ -78,7 +78,7 @@ class Vitals:
 
     def receive(self, peer_id: str, message: Message) -> None:
         """Handle a peer's `vitals`."""
-        self.clock.heard(peer_id, message["wall_ms"])
+        self.clock.heard(peer_id, message["wall_ms"], self._ports.wall_ms())
         self._reports[peer_id] = _Report(
             self._ports.now(), message["sync_us"] / 1e6, message["reached"], message["blocked"]
         )
