@@ -44,6 +44,8 @@ class HandoverChecks:
             return
         if world.invariants.machine.state.wall_ms >= FIRST_WALL_MS + CLOCK_ERROR_MS:
             raise Violation("an entry has the time of a wrong clock")
+        if fault.kind == "clock_wrong" and world.plan.nodes == 2:
+            return  # neither node can tell which clock is wrong, so there is no alarm
         for node in world.nodes.values():
             if isinstance(node, HardenedNode):
                 self._check(node, fault.kind, may_lead=is_everywhere or fault.kind == "clock_wrong")

@@ -26,8 +26,8 @@ DISKS = [
 ]
 
 
-def failure(kind: str, nodes: tuple[str, ...] = (LEADER,), seed: int = 0) -> str:
-    plan = make_plan(seed, profile="sick-node" if kind in RELATIVE else "handover")
+def failure(kind: str, nodes: tuple[str, ...] = (LEADER,), seed: int = 0, voters: int = 3) -> str:
+    plan = make_plan(seed, nodes=voters, profile="sick-node" if kind in RELATIVE else "handover")
     fault = replace(plan.faults[0], kind=kind, nodes=nodes)
     return run_one(replace(plan, faults=(fault,))).failure or ""
 
@@ -52,13 +52,20 @@ def test_a_leader_hands_over_unless_its_store_is_not_watched(
     [
         ("log_slow", (SyncTimes, "observe", lambda *_, **__: None), "still leads"),
         ("port_blocked", (Vitals, "blocked_peers", lambda _: []), "still leads"),
-        ("clock_wrong", (MajorityClock, "correct", lambda _, own_ms: own_ms), "a wrong clock"),
+        ("clock_wrong", (MajorityClock, "reached_ms", lambda _, own, log: own), "a wrong clock"),
     ],
 )
 def test_a_sick_leader_that_goes_unnoticed_is_caught(kind, bug, caught, monkeypatch):
     assert failure(kind) == ""
     monkeypatch.setattr(*bug)
     assert caught in failure(kind)
+
+
+@pytest.mark.slow
+def test_a_wrong_clock_that_no_majority_overrules_does_not_reach_the_log(monkeypatch):
+    assert failure("clock_wrong", voters=2) == ""
+    monkeypatch.setattr(MajorityClock, "reached_ms", lambda self, own, log: self.correct(own))
+    assert "a wrong clock" in failure("clock_wrong", voters=2)
 
 
 @pytest.mark.slow

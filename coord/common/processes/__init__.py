@@ -1,1 +1,1 @@
-"""The process table, and the guard that stops the whole process tree of a command."""
+"""The process table, the limit on open files, and the guard that stops a command's process tree."""

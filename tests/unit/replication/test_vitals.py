@@ -1,17 +1,22 @@
 """What nodes conclude from comparing their disks, client ports and clocks."""
 
+import itertools
+
 import pytest
 
 from coord.core.base.levels import VITALS_LEVEL
 from coord.node.probes import why_not_ready
 from coord.replication.host.status import alarms_of, status_of
-from coord.replication.port import DiskFault, Role
+from coord.replication.membership import Electorate, membership
+from coord.replication.port import DiskFault, Member, Role
 from coord.replication.raft.health import StoreState
+from coord.replication.raft.vitals.clock import MajorityClock
 from coord.replication.settings import ReplicaSettings
 from tests.support.raft_cluster import RaftCluster
 
 NOON_MS = 1_800_000_000_000
-DAYS_MS = 40 * 86_400_000
+DAY_MS = 86_400_000
+DAYS_MS = 40 * DAY_MS
 
 
 class Cluster(RaftCluster):
@@ -283,11 +288,113 @@ def test_a_jump_of_the_monotonic_clock_does_not_overrule_a_correct_wall_clock():
     assert (cluster.alarms(), clock.is_checked(node.wall_ms())) == ({}, True)
 
 
-def test_a_node_that_hears_no_other_clock_trusts_its_own_after_a_minute():
-    cluster = Cluster(old=["n2", "n3"])
-    node, clock, checked = cluster.nodes["n1"], cluster["n1"].vitals.clock, []
+def test_a_node_that_hears_no_other_clock_stops_waiting_but_never_trusts_its_own():
+    clock, hand = majority_clock(3)
+    checked = []
     for _ in range(3):
-        node.time_ms += 20_000
+        hand[0] += 20
         clock.tick()
-        checked.append(clock.is_checked(node.wall_ms()))
-    assert checked == [False, False, True]
+        checked.append((clock.is_checked(NOON_MS), clock.is_confirmed(NOON_MS)))
+    assert checked == [(False, False), (False, False), (True, False)]
+    assert (clock.reached_ms(NOON_MS + DAYS_MS, NOON_MS), clock.disputed_for_ms()) == (
+        NOON_MS,
+        None,
+    )
+
+
+def majority_clock(voters, *peers_ms, own="n1", own_ms=NOON_MS):
+    """Return the clock of a node that has heard n2 and so on, and its monotonic time. The nodes l1
+    and l2 are learners, and l2 agrees with this node."""
+    members = [Member(f"n{n + 1}", "", "") for n in range(voters)]
+    members += [Member(name, "", "", learner=True) for name in ("l1", "l2")]
+    hand = [0.0]
+    clock = MajorityClock(Electorate(own, membership(0, members)), lambda: hand[0])
+    clock.heard("l2", own_ms, own_ms)
+    for number, peer_ms in enumerate(peers_ms, 2):
+        clock.heard(f"n{number}", peer_ms, own_ms)
+    return clock, hand
+
+
+@pytest.mark.parametrize(
+    ("voters", "days", "reached", "is_confirmed"),
+    [
+        (1, [40], 40, True),
+        (2, [40, 40], 40, True),  # a long outage
+        (2, [40, 1], 1, False),
+        (2, [1, 40], 1, False),
+        (2, [1, -40], 0, False),
+        (2, [-40, 1], 0, False),
+        (2, [-2, -1], -1, False),  # the log is ahead of every clock
+        (3, [40], 0, False),
+        (3, [40, 1], 1, False),  # the third voter is down
+        (3, [40, 40], 40, True),
+        (3, [40, 1, 1], 1, True),
+        (3, [40, 20, 1], 1, False),
+        (5, [40, 40], 0, False),
+        (5, [40, 40, 1], 1, False),
+        (5, [40, 40, 1, 1], 1, False),
+        (5, [40, 40, 1, 1, 1], 1, True),
+        (5, [-40, 40, 1, 1, 1], 1, True),
+    ],
+)
+def test_the_time_that_lasts(voters, days, reached, is_confirmed):
+    """The clocks are so many days ahead of the last entry. The first is the node's own."""
+    own_ms, *peers_ms = [NOON_MS + one * DAY_MS for one in days]
+    clock, _ = majority_clock(voters, *peers_ms, own_ms=own_ms)
+    assert clock.reached_ms(own_ms, NOON_MS) == NOON_MS + reached * DAY_MS
+    assert clock.is_confirmed(own_ms) == is_confirmed
+    is_disputed = not is_confirmed and 2 * len(days) > voters
+    assert clock.disputed_for_ms() == (0 if is_disputed else None)
+
+
+@pytest.mark.parametrize("voters", [2, 3, 5])
+def test_one_right_clock_keeps_the_time_between_the_log_and_the_present(voters):
+    now_ms = NOON_MS + DAY_MS
+    clocks = [0, now_ms - DAYS_MS, now_ms, now_ms + DAYS_MS]
+    for heard in range(1, voters + 1):
+        for times in itertools.product(clocks, repeat=heard):
+            if now_ms in times and all(
+                2 * times.count(one) <= voters for one in {*times} - {now_ms}
+            ):
+                clock, _ = majority_clock(voters, *times[1:], own_ms=times[0])
+                assert NOON_MS <= clock.reached_ms(times[0], NOON_MS) <= now_ms, times
+
+
+def test_a_learner_needs_a_majority_of_the_voters():
+    ahead_ms = NOON_MS + DAYS_MS
+    clock, _ = majority_clock(3, ahead_ms, own="l1", own_ms=ahead_ms)
+    assert (clock.is_confirmed(ahead_ms), clock.reached_ms(ahead_ms, NOON_MS)) == (False, NOON_MS)
+    clock.heard("n3", ahead_ms, ahead_ms)
+    assert (clock.is_confirmed(ahead_ms), clock.reached_ms(ahead_ms, NOON_MS)) == (True, ahead_ms)
+
+
+def test_a_new_cluster_starts_at_its_earliest_clock():
+    assert majority_clock(3)[0].reached_ms(NOON_MS, 0) == NOON_MS
+
+
+def test_a_release_without_vitals_confirms_only_what_no_clock_contradicts():
+    cluster = Cluster(old=["n3"])
+    clock, node = cluster["n1"].vitals.clock, cluster.nodes["n1"]
+    right_ms = node.wall_ms()
+    assert clock.reached_ms(right_ms + DAYS_MS, NOON_MS) == pytest.approx(right_ms, abs=1)
+    clock.forget("n2")
+    assert clock.reached_ms(right_ms + DAYS_MS, NOON_MS) == right_ms + DAYS_MS
+
+
+@pytest.mark.parametrize(
+    ("days", "expected"), [([0, 40], 40), ([40, 0], 0), ([0, 40, 0], 0), ([40, 0, 0], 0)]
+)
+def test_a_follower_knows_the_time_of_its_leader(days, expected):
+    own_ms, *peers_ms = [NOON_MS + one * DAY_MS for one in days]
+    clock, _ = majority_clock(3, *peers_ms, own_ms=own_ms)
+    assert clock.time_of("n2", own_ms) == NOON_MS + expected * DAY_MS
+    assert clock.time_of(None, own_ms) == 0
+
+
+def test_a_dispute_lasts_until_a_majority_agrees():
+    clock, hand = majority_clock(3, NOON_MS + DAYS_MS)
+    hand[0] = 5
+    clock.heard("n2", NOON_MS + DAYS_MS + 5_000, NOON_MS + 5_000)
+    assert clock.disputed_for_ms() == 5_000
+    clock.heard("n3", NOON_MS + 5_000, NOON_MS + 5_000)
+    assert clock.disputed_for_ms() is None

@@ -119,7 +119,9 @@ async def test_a_node_without_the_key_of_the_authority_renews_without_blocking(
     assert threading.main_thread() not in readers
 
 
-async def test_certificates_follow_the_time_of_the_majority(tmp_path, certificates, monkeypatch):
+async def test_certificates_are_dated_by_the_time_that_a_majority_has_reached(
+    tmp_path, certificates, monkeypatch
+):
     """By this machine's clock a renewal is due, and the peers report only after two checks."""
     monkeypatch.setattr(node_security, "LOOK_AGAIN_S", 0.01)
     folder, day_ms, checks = certificates.write(tmp_path, "n1", days=30), 86_400_000, []
@@ -128,7 +130,8 @@ async def test_certificates_follow_the_time_of_the_majority(tmp_path, certificat
     clock, ahead = ClusterClock(), dt.timedelta(days=25)
     monkeypatch.setattr(node_security, "utc_now", lambda: dt.datetime.now(dt.UTC) + ahead)
     clock.peers = Mock(
-        correct=lambda own_ms: own_ms - 20 * day_ms * (len(checks) > 2),
+        correct=lambda own_ms: own_ms,  # no majority overrules it
+        reached_ms=lambda own_ms, _: own_ms - 20 * day_ms * (len(checks) > 2),
         is_checked=lambda own_ms: checks.append(own_ms) or len(checks) > 2,
     )
     security = NodeSecurity(
