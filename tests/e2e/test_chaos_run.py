@@ -5,10 +5,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import time
+from contextlib import ExitStack
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -24,6 +26,8 @@ from chaos.run.matrix import Cell, order
 from chaos.testbed.agents import QUEUE
 from chaos.testbed.netns import NamespaceNetwork
 from chaos.workloads import WORKLOADS
+from scripts.lib.mutate.mutants import MUTANTS
+from scripts.lib.mutate.tree import copied
 from tests.support.chaos_clusters import node_processes
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -33,13 +37,13 @@ ROOT = Path(__file__).resolve().parents[2]
 class ChaosRun:
     """`chaos run` as a process of its own, with temporary files where they can be counted."""
 
-    def __init__(self, tmp_path: Path, *arguments: str) -> None:
+    def __init__(self, tmp_path: Path, *arguments: str, root: Path = ROOT) -> None:
         self.out, self.temporary = tmp_path / "out", tmp_path / "tmp"
         self.history = self.out / "history.jsonl"
         self.temporary.mkdir()
         self.process = subprocess.Popen(
             [sys.executable, "-m", "chaos", "run", "--out", str(self.out), *arguments],
-            cwd=ROOT,
+            cwd=root,
             env={**os.environ, "TMPDIR": str(self.temporary)},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -66,6 +70,7 @@ class ChaosRun:
         return not node_processes(str(self.temporary)) and not list(self.temporary.iterdir())
 
 
+@pytest.mark.timeout(300)
 def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
@@ -73,25 +78,30 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
             "--workload",
             "cas-register,tasks,locks,limits",
             "--nemesis",
-            "kill:leader,partition,pause",
+            "kill:leader,partition,pause,kill-all,restart:all",
         ),
-        *("--duration", "6", "--quiet", "0.5:1", "--seed", "5", "--secure"),
+        *("--faults", "5", "--hold", "1:1.5", "--quiet", "0.5:1", "--seed", "11", "--secure"),
+        *("--duration", "150"),
     )
-    code, printed = run.wait()
+    code, printed = run.wait(280)
     assert code == 0, printed
     results = run.results()
-    assert (results["valid"], results["seed"]) == (True, 5)
+    assert (results["valid"], results["seed"]) == (True, 11)
     assert set(results["workloads"]) == {"cas-register", "tasks", "locks", "limits"}
     for figures in results["workloads"].values():
         assert figures["valid"] is True
         assert figures["ops"] == figures["ok"] + figures["fail"] + figures["info"]
         assert figures["ok"] > 5
-    assert results["faults"]
+    # With this seed, the faults that stop all nodes come last, so no other hits a starting node.
+    assert [fault["name"] for fault in results["faults"][3:]] == ["kill-all:all", "restart:all"]
     for fault in results["faults"]:
         assert fault["name"].split(":")[0] in NEMESES
         assert 0 < fault["start_ns"] <= fault["end_ns"]
     assert results["longest_write_gap_ms"] > 0
-    assert "--seed 5" in printed
+    holders = results["promises"]["holders match"]
+    assert (holders["valid"], holders["held"], holders["waiting"]) == (True, 4, 4)
+    assert results["promises"]["no valid call rejected"]["failed"] > 0
+    assert "--seed 11" in printed
     assert "--secure" in results["replay"]
     assert sorted(path.name for path in (run.out / "logs").iterdir()) == [
         "n1.log",
@@ -101,7 +111,7 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     report = (run.out / "report.html").read_text(encoding="utf-8")
     assert report.count("<svg") >= 4
     assert "http://" not in report.replace("http://www.w3.org", "")
-    assert "--seed 5" in report
+    assert "--seed 11" in report
     again = CliRunner().invoke(app, ["check", str(run.history), "--model", "queue"])
     assert (again.exit_code, "verdict: valid" in again.stdout) == (0, True)
     assert run.nothing_is_left()
@@ -319,3 +329,51 @@ def test_half_open_connections_lose_no_lease(
     _, printed = run.wait()
     promise = run.results()["promises"]["no lease lost"]
     assert any("lost a lease" in line for line in promise["anomalies"]) is planted, printed
+
+
+# For each bug: the fault, the mutants, and patterns for the anomalies that it must cause.
+OUTAGE_BUGS = {
+    "release": (
+        "kill-all",
+        {"failed-release-is-forgotten"},
+        [r"does not hold it \(release failed", r"does not hold it \(block was cancelled"],
+    ),
+    "waiter": (
+        "restart:all",
+        {"waiter-stays-after-a-definite-error"},
+        [r"grant for service-rival#\d+, .* \(wait failed"],
+    ),
+    "replay": (
+        "kill-all,restart:all",
+        {
+            "a-replaying-node-serves-calls",
+            "a-new-leader-serves-before-it-has-applied-its-first-entry",
+        },
+        ["failed with LEVEL_TOO_LOW"],
+    ),
+}
+
+
+def test_the_mutants_for_outages_exist() -> None:
+    planted = {name for _, names, _ in OUTAGE_BUGS.values() for name in names}
+    assert planted <= {one.name for one in MUTANTS}
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("bug", OUTAGE_BUGS)
+def test_a_bug_that_needs_an_outage_is_caught(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bug: str
+) -> None:
+    nemesis, names, patterns = OUTAGE_BUGS[bug]
+    options = f"--workload locks --nemesis {nemesis} --faults 6 --quiet 3:4 --seed 1"
+    with copied(ROOT) as tree, ExitStack() as stack:
+        for mutant in (one for one in MUTANTS if one.name in names):
+            stack.enter_context(tree.with_mutant(mutant))
+        monkeypatch.setenv("PYTHONPATH", str(tree.root))  # for the nodes
+        run = ChaosRun(tmp_path, *options.split(), root=tree.root)
+        code, printed = run.wait(250)
+    assert code == 1, printed
+    lines = [line for one in run.results()["promises"].values() for line in one["anomalies"]]
+    for pattern in patterns:
+        assert any(re.search(pattern, line) for line in lines), printed
