@@ -67,6 +67,8 @@ LISTED_HOOKS = {
     "coord": {"meta_path"},
     "coord.client.embedded_store": {"register_at_fork"},
     "coord.client.transport.forks": {"register_at_fork"},
+    "coord.common.processes.file_limit": {"setrlimit"},
+    "coord.common.processes.guard": {"setrlimit"},
     "coord.embedded.owners": {"register_at_fork"},
     "coord.testing.lives": {"set_task_factory"},
     "coord.workflow.sandbox": {"setrlimit"},
