@@ -119,7 +119,7 @@ async def test_a_clock_that_is_behind_delays_the_end_of_a_token_until_a_majority
         assert is_stored(cluster, hour)
 
         await boot(cluster, n3=DAY_MS)
-        await eventually(lambda: not is_stored(cluster, hour))  # although no client writes
+        await eventually(lambda: not is_stored(cluster, hour))
         await cluster.stop_all()
 
         await boot(cluster, n1=0, n2=0)

@@ -52,6 +52,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/node/runtime/timekeeper.py",
         "if may_lag and clock.wall_ms()",
         "if False and clock.wall_ms()",
-        _NODES,
+        "tests/unit/node/runtime/test_time_catches_up.py",
     ),
 )
