@@ -17,7 +17,8 @@ RELEASED = ("README.md", "deploy", "docs", "examples", "mkdocs.yml", "pyproject.
 TESTS = {
     "guides": [
         "tests/unit/docs",
-        # These two compare the pages with the source tree, and run no snippets.
+        # These compare the pages with the source tree, and run no snippets.
+        "--ignore=tests/unit/docs/test_duration_rules.py",
         "--ignore=tests/unit/docs/test_generated_pages.py",
         "--ignore=tests/unit/docs/test_links.py",
         "tests/e2e/test_tour.py",
