@@ -1,0 +1,334 @@
+"""A cluster whose nodes run the real state machine and the real backup jobs.
+
+Raft is reduced to what the jobs can observe: one committed log, terms, a leader that may not know
+yet that it was deposed, and compaction. Each cluster also keeps a ledger of its states."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from coord.core.base.refusal import Rejected
+from coord.core.machine import Machine
+from coord.node.backup_log import LogBackup
+from coord.node.backup_schedule import BackupSchedule
+from coord.node.backup_settings import store_of
+from coord.node.codec.envelope import EnvelopeItem, encode_envelope
+from coord.node.codec.kinds import CommandKind
+from coord.node.codec.snapshot import SnapshotEncoder
+from coord.node.config import ServerConfig
+from coord.node.runtime.backup_activity import BackupActivity
+from coord.node.runtime.cluster_clock import ClusterClock
+from coord.node.runtime.leader_view import LeaderView
+from coord.node.runtime.state_copy import Pace
+from coord.node.runtime.state_machine import ReplicatedStateMachine
+from coord.pb import etcd_rpc_pb2
+from coord.replication.port import AppliedEntry, Member, NotLeaderError, ReplicaStatus, Role
+from tests.support.backup_year.world import (
+    DESTINATION,
+    HOUR_MS,
+    POLL_MS,
+    Thread,
+    World,
+    current_node,
+)
+
+if TYPE_CHECKING:
+    from tests.support.backup_year.bucket import File
+
+NODE_IDS = ("n1", "n2", "n3")
+_MEMBERS = tuple(Member(one, f"{one}:1", f"{one}:2") for one in NODE_IDS)
+_KEYS = 4
+
+
+class Write(NamedTuple):
+    """A client's write, and the true time at which it was acknowledged."""
+
+    at_ms: int
+    revision: int
+
+
+@dataclass(frozen=True)
+class Disk:
+    """What a cluster starts from: a snapshot as of the last entry of `log`. A copy also inherits
+    the ledger and the files of its `origin`."""
+
+    chunks: list[bytes]
+    log: list[AppliedEntry]
+    term: int
+    origin: Cluster | None = None
+    taken_ms: int = 0
+    states: tuple[tuple[str, int], ...] = ()
+    writes: tuple[Write, ...] = ()
+
+
+def chunks_of(machine: Machine) -> list[bytes]:
+    return list(iter(SnapshotEncoder(machine.freeze()).next_chunk, None))
+
+
+class _SlowPolling(LeaderView):
+    """Waits three times longer at each poll since the last change of leader, up to POLL_MS."""
+
+    changed_s = 0.0
+
+    async def wait_for_change(self, timeout_s: float) -> None:
+        quiet_s = asyncio.get_running_loop().time() - self.changed_s
+        longest_s = POLL_MS / 1000 * (1 if self.is_leader else 8)
+        await super().wait_for_change(max(timeout_s, min(2 * quiet_s, longest_s)))
+
+
+class Node:
+    """One run of a node's process. It is the backend, the replicator and the proposer of its
+    jobs."""
+
+    cluster_id = "prod"
+
+    def __init__(self, cluster: Cluster, node_id: str, chunks: list[bytes]) -> None:
+        self.cluster, self.node_id, self._world = cluster, node_id, cluster.world
+        self.replicator = self.proposer = self
+        self.is_dead = False
+        self.requests_until_crash = 0
+        self.applied_index = cluster.log[-1].at
+        self._role, self._term = Role.FOLLOWER, cluster.term
+        self._on_role_change: list[Callable[[ReplicaStatus], None]] = []
+        self.clock = ClusterClock(lambda: self._world.age_ms * 1_000_000, self._machine_ns)
+        self.clock.peers = cluster
+        self.state_machine = ReplicatedStateMachine(self.clock)
+        self.state_machine.restore(chunks)
+        self.backups = BackupActivity(pace=Pace(clock=asyncio.get_running_loop().time))
+        self.leadership = _SlowPolling(self)
+        context = contextvars.copy_context()
+        context.run(current_node.set, self)
+        self._jobs = context.run(self._start_jobs)
+
+    def __str__(self) -> str:
+        return self.node_id
+
+    def _start_jobs(self) -> list[asyncio.Task[None]]:
+        settings = self._world.settings
+        config = ServerConfig(
+            data_dir=self._world.folder / "unused",
+            backup_destination=DESTINATION,
+            backup_interval_ms=settings.interval_ms,
+            backup_log_interval_ms=HOUR_MS if settings.is_continuous else 0,
+            backup_keep=settings.keep,
+            backup_history=False,
+            backup_key_file=self.cluster.key_files[self.node_id],
+        )
+        store = store_of(config)
+        store.new_thread = Thread
+        continuous = LogBackup(config, self, self, store) if settings.is_continuous else None
+        schedule = BackupSchedule(config, self, self.clock.wall_ms, continuous, store)
+        return [asyncio.create_task(job.run()) for job in (schedule, continuous) if job]
+
+    def _machine_ns(self) -> int:
+        error_ms = self.cluster.clock_errors_ms.get(self.node_id, self.cluster.clock_error_ms)
+        return (self._world.now_ms + error_ms) * 1_000_000
+
+    @property
+    def state(self) -> Any:
+        return self.state_machine.state
+
+    def become(self, role: Role) -> None:
+        self._role, self._term = role, self.cluster.term
+        self.leadership.changed_s = asyncio.get_running_loop().time()
+        (self.clock.start if role is Role.LEADER else self.clock.stop)()
+        for callback in self._on_role_change:
+            callback(self.status())
+
+    def catch_up(self) -> Any:
+        applied = None
+        for entry in self.cluster.entries_after(self.applied_index):
+            if entry.data is not None:
+                applied = self.state_machine.apply(*entry)
+            self.applied_index = entry.at
+        return applied
+
+    def before_request(self) -> None:
+        self.requests_until_crash -= 1
+        if self.requests_until_crash == 0:
+            self._world.reach("a leader crashes between two requests to the store")
+            self.is_dead = True
+            self.cluster.depose(self)
+
+    async def stop(self, *, crash: bool) -> None:
+        self.is_dead |= crash
+        self.cluster.depose(self)
+        for job in self._jobs:
+            job.cancel()
+            await asyncio.wait([job])
+            if not job.cancelled():
+                job.result()
+        self.is_dead = True
+
+    # The replicator
+
+    def on_role_change(self, callback: Callable[[ReplicaStatus], None]) -> None:
+        self._on_role_change.append(callback)
+
+    def status(self) -> ReplicaStatus:
+        at, first = self.applied_index, self.cluster.log[0].at
+        return ReplicaStatus(
+            self.node_id, self._role, self._term, None, at, at, at, at, first, first, None, _MEMBERS
+        )
+
+    async def read_barrier(self) -> int:
+        await asyncio.sleep(0.002)
+        if self.cluster.leader is not self:
+            raise NotLeaderError(None)
+        return self.applied_index
+
+    def applied_after(self, index: int, term: int, max_bytes: int) -> list[AppliedEntry] | None:
+        log = self.cluster.log
+        if not log[0].at <= index <= self.applied_index or log[index - log[0].at].term != term:
+            return None
+        return self.cluster.entries_after(index)[: self.applied_index - index]
+
+    # The proposer
+
+    async def submit(self, kind: int, raw: bytes, command: object) -> Any:
+        await self.read_barrier()
+        return self.cluster.commit(kind, raw)
+
+
+class Cluster:
+    """The ledger: `states` has the revision of every state that the cluster has had, by its digest,
+    and `writes` what its clients were told. `undisturbed_ms` is the time of the last event that may
+    delay a backup."""
+
+    def __init__(self, world: World, name: str, disk: Disk, key_files: dict[str, Any]) -> None:
+        self.world, self.name, self.disk = world, name, disk
+        self.key_files = key_files
+        self.log, self.term = list(disk.log), disk.term
+        self.nodes: dict[str, Node] = {}
+        self.leader: Node | None = None
+        self.clock_error_ms = 0  # of the majority
+        self.clock_errors_ms: dict[str, int] = {}  # of a node that the majority overrules
+        self.clock_was_wrong_ms = 0
+        self.states = dict(disk.states)
+        self.writes = list(disk.writes)
+        self.full_backups: list[File] = []
+        self.first_stored_ms = 0
+        self.undisturbed_ms = world.now_ms
+        self._chunks = disk.chunks
+
+    def __str__(self) -> str:
+        return self.name
+
+    @property
+    def revision(self) -> int:
+        return self.revision_at(self.world.now_ms)
+
+    def revision_at(self, at_ms: int) -> int:
+        """Return the revision of the last write that was acknowledged by then."""
+        return next((one.revision for one in reversed(self.writes) if one.at_ms <= at_ms), 0)
+
+    def stored(self, file: File) -> None:
+        self.first_stored_ms = self.first_stored_ms or file.stored_ms
+        if file.is_full_backup:
+            self.full_backups.append(file)
+
+    def owns(self, file: File) -> bool:
+        """Return whether this cluster wrote a file, or did so before its disk was copied."""
+        origin = self.disk.origin
+        is_inherited = origin and file.stored_ms <= self.disk.taken_ms and origin.owns(file)
+        return file.writer is self or bool(is_inherited)
+
+    def disturb(self) -> None:
+        self.undisturbed_ms = self.world.now_ms
+
+    # The majority's clock
+
+    def correct(self, own_ms: int) -> int:
+        return self.world.now_ms + self.clock_error_ms
+
+    def is_checked(self, own_ms: int) -> bool:
+        return True
+
+    # The log
+
+    def entries_after(self, index: int) -> list[AppliedEntry]:
+        return self.log[index + 1 - self.log[0].at :]
+
+    def commit(self, kind: int = 0, raw: bytes = b"") -> Any:
+        """Commit a request, or without one an entry that only advances the time."""
+        leader = self.leader
+        items = [EnvelopeItem(kind, "", 0, 0, 0, raw)] if kind else []
+        applied = self._append(
+            encode_envelope(leader.clock.stamp_ms(), leader.clock.wall_ms(), items)
+        )
+        machine = leader.state_machine.machine
+        self.states[machine.digest()] = machine.revision
+        return applied.replies[0] if kind else None
+
+    def _append(self, data: bytes | None) -> Any:
+        self.log.append(AppliedEntry(self.log[-1].at + 1, self.term, data))
+        return self.leader.catch_up()
+
+    def write(self) -> None:
+        """Write a value that no other write of any cluster has."""
+        number = len(self.writes)
+        put = etcd_rpc_pb2.PutRequest(
+            key=b"k%d" % (number % _KEYS), value=f"{self.name} {number}".encode()
+        )
+        assert not isinstance(self.commit(CommandKind.KV_PUT, put.SerializeToString()), Rejected)
+        revision = self.leader.state.revision
+        self.writes.append(Write(self.world.now_ms, revision))
+        if number % _KEYS == 0:  # old versions would make each digest slower
+            compaction = etcd_rpc_pb2.CompactionRequest(revision=revision)
+            self.commit(CommandKind.KV_COMPACT, compaction.SerializeToString())
+
+    def compact(self) -> None:
+        for node in self.nodes.values():
+            node.catch_up()
+            node.state_machine.begin_snapshot().close()
+        del self.log[:-1]
+
+    def copy_disk(self) -> Disk:
+        states, writes = tuple(self.states.items()), tuple(self.writes)
+        now_ms = self.world.now_ms
+        return Disk(self._snapshot(), list(self.log), self.term, self, now_ms, states, writes)
+
+    def _snapshot(self) -> list[bytes]:
+        for node in list(self.nodes.values())[:1]:
+            node.catch_up()
+            self._chunks = chunks_of(node.state_machine.machine)
+        return self._chunks
+
+    # The nodes
+
+    def start(self) -> None:
+        """Start the nodes that are down, and elect a leader if there is none."""
+        for node_id in NODE_IDS:
+            if node_id not in self.nodes:
+                self.nodes[node_id] = Node(self, node_id, self._snapshot())
+        if self.leader is None:
+            self.elect()
+
+    def elect(self) -> None:
+        """A previous leader learns of its successor only through `Node.become`."""
+        living = [one for one in self.nodes.values() if not one.is_dead]
+        self.leader = self.world.random.choice(living)
+        self.term += 1
+        self._append(None)
+        self.leader.become(Role.LEADER)
+        self.disturb()
+        self.world.note(f"{self}/{self.leader} leads in term {self.term}")
+
+    def depose(self, node: Node) -> None:
+        if self.leader is node:
+            self.leader = None
+
+    async def stop(self, *node_ids: str, crash: bool) -> None:
+        """Stop these nodes, by default all."""
+        nodes = [self.nodes[one] for one in node_ids or self.nodes]
+        for node in nodes:
+            node.is_dead |= crash
+            self.depose(node)
+        await asyncio.gather(*[node.stop(crash=crash) for node in nodes])
+        self._snapshot()
+        for node in nodes:
+            del self.nodes[node.node_id]

@@ -1,0 +1,241 @@
+"""Restores from the bucket as an operator would, and judges the result by the ledger.
+
+*Production* is the cluster that the operator relies on. A *rival* is another one that writes to the
+same destination: a copy of a disk, a drill, or a replaced cluster that was started again."""
+
+from __future__ import annotations
+
+import io
+import re
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from coord.node.recovery.moments import Moment
+from coord.node.recovery.roll_forward import roll_forward
+from coord.node.recovery.verify import verify
+from coord.storage.backup.encryption import BackupKey
+from coord.storage.backup.errors import BackupError
+from coord.storage.backup.format import BackupReader
+from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket
+from tests.support.backup_year.cluster import Cluster
+from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, Violation, World
+
+# One poll finds that a full backup is needed, the next takes it, and a third stores the log.
+SETTLING_MS = 3 * POLL_MS + HOUR_MS
+
+
+class Restored(NamedTuple):
+    digest: str
+    revision: int
+    chunks: list[bytes]
+
+
+@dataclass
+class Rivalry:
+    """`parent` is the one of both clusters from which `child` was copied or restored, if it was."""
+
+    parent: Cluster
+    child: Cluster
+    is_related: bool = True
+
+    def other_than(self, cluster: Cluster) -> Cluster:
+        return self.child if cluster is self.parent else self.parent
+
+
+class Judge:
+    """`owed` has, for each cluster, the revision that a restore must reach by now. `replaced` are
+    the stopped clusters of which production is the successor, oldest first."""
+
+    def __init__(self, world: World, bucket: Bucket, production: Cluster) -> None:
+        self.production = production
+        self.replaced: list[Cluster] = []
+        self.rivalry: Rivalry | None = None
+        self.keys: dict[str, BackupKey] = {}
+        self.owed: dict[Cluster, int] = {}
+        self._world = world
+        self._bucket = bucket
+        self._key: BackupKey | None = None
+
+    @property
+    def clusters(self) -> list[Cluster]:
+        rival = [self.rivalry.other_than(self.production)] if self.rivalry else []
+        return [self.production, *rival]
+
+    def observe(self) -> None:
+        """Bring the ledger up to date. Call this before and after each event."""
+        world, settings = self._world, self._world.settings
+        if world.violations:
+            raise world.violations[0]
+        for cluster in self.clusters:
+            if cluster.clock_error_ms:
+                cluster.clock_was_wrong_ms = world.now_ms
+            if self._is_excused(cluster):
+                cluster.disturb()
+            elif self._has_settled(cluster):
+                interval_ms = 0 if settings.is_continuous else settings.interval_ms
+                if revision := cluster.revision_at(world.now_ms - SETTLING_MS - interval_ms):
+                    self.owed[cluster] = revision
+
+    def _is_excused(self, cluster: Cluster) -> bool:
+        world = self._world
+        return (
+            cluster.leader is None
+            or cluster.leader.state.ctx.on_hold
+            or self._bucket.failure_rate > 0
+            or world.slowest_job_ms > 1_000
+            or (world.settings.checks_request_time and abs(cluster.clock_error_ms) > MAX_SKEW_MS)
+        )
+
+    def _has_settled(self, cluster: Cluster, extra_ms: int = 0) -> bool:
+        return self._world.now_ms - cluster.undisturbed_ms >= SETTLING_MS + extra_ms
+
+    # Restores
+
+    async def restore(self, source: str = DESTINATION, **limit: int) -> Restored | str:
+        """Run `backup create --from`, and return the result or the refusal. If the command asks for
+        another key, pass that."""
+        tried = []
+        while self._key not in tried:
+            tried.append(self._key)
+            try:
+                return await self._restore(source, Moment(**limit))
+            except BackupError as error:
+                refusal = str(error)
+            if wanted := re.search(r"(?:pass|encrypted with) key (\w+)|omit --key-file", refusal):
+                self._world.reached["a restore asks for another key"] += 1
+                self._key = self.keys.get(wanted[1])
+        return refusal
+
+    async def _restore(self, source: str, moment: Moment) -> Restored:
+        def warn(text: str) -> None:
+            raise Violation("damage", f"no file was damaged, but a restore warns: {text}")
+
+        await roll_forward(source, "s3://backups/out", self._key, moment, lambda *_: None, warn)
+        _, data = self._bucket.outputs.popitem()
+        first, second = (BackupReader(io.BytesIO(data).read, "out", self._key) for _ in range(2))
+        return Restored(verify(first).digest, first.manifest.revision, list(second.chunks()))
+
+    async def check_latest(self) -> Restored | None:
+        """Judge a restore of the latest state. Return production's, if it can be restored."""
+        self.observe()
+        result = await self.restore()
+        self._world.note(f"restore: {result if isinstance(result, str) else result.revision}")
+        claimants = self._claimants()
+        if isinstance(result, str):
+            return await self._check_refusal(result, claimants)
+        if len(claimants) == 2:
+            raise Violation("guessed", f"two histories are stored, but got {self._name(result)}")
+        if not any(self._is_fresh(result, one) for one in claimants or self.clusters):
+            raise self._wrong(result, (claimants or self.clusters)[0])
+        self._world.reached["a restore gives the latest state"] += 1
+        if self.production in self.owed and any(map(self._bucket.files_of, self.replaced)):
+            self._world.reached["a restore prefers a successor"] += 1
+        if any(one.has_wrong_date for one in self._bucket.files.values()):
+            self._world.reached["a restore among files with wrong dates"] += 1
+        return result if self._is_fresh(result, self.production) else None
+
+    async def _check_refusal(self, refusal: str, claimants: list[Cluster]) -> Restored | None:
+        if not any(one.is_full_backup for one in self._bucket.files.values()) and not self.owed:
+            return None
+        choices = re.findall(r"--from (s3://\S+?\.backup)", refusal)
+        if not choices or not self.rivalry or not self._bucket.files_of(self.clusters[1]):
+            raise Violation("refused", refusal)
+        results = [await self.restore(one) for one in choices]
+        restored = [one for one in results if isinstance(one, Restored)]
+        for one in restored:
+            if not any(one.digest in other.states for other in [*self.clusters, *self.replaced]):
+                raise self._wrong(one, self.production)
+        for cluster in self.clusters:
+            is_due = cluster in claimants or cluster in self.owed
+            if is_due and not any(self._is_fresh(one, cluster) for one in restored):
+                got = [one if isinstance(one, str) else self._name(one) for one in results]
+                raise Violation(
+                    "history lost",
+                    f"no choice leads to revision {self.owed.get(cluster)} of {cluster}: {got}; "
+                    f"the refusal was: {refusal}",
+                )
+        self._world.reached["a restore refuses a fork, and each history can be chosen"] += 1
+        return next((one for one in restored if self._is_fresh(one, self.production)), None)
+
+    def _claimants(self) -> list[Cluster]:
+        """Return the rivals that have stored a write which the other one does not supersede."""
+        if (rivalry := self.rivalry) is None:
+            return []
+        parent, child = rivalry.parent, rivalry.child
+        if child.disk.origin:
+            shared = dict.fromkeys((parent, child), child.revision_at(child.disk.taken_ms))
+        elif rivalry.is_related and child.full_backups:
+            shared = {parent: parent.revision_at(child.full_backups[0].stored_ms), child: 0}
+        else:
+            shared = {parent: 0, child: 0}
+        return [
+            cluster
+            for cluster, revision in shared.items()
+            if (cluster.full_backups or cluster.disk.origin)
+            and any(one.revision > revision for one in self._bucket.files_of(cluster))
+        ]
+
+    def _is_fresh(self, result: Restored, cluster: Cluster) -> bool:
+        """Until a restored cluster owes a backup, its predecessor's state will do."""
+        line = [*self.replaced, cluster]
+        if self.rivalry and cluster is self.rivalry.child and self.rivalry.is_related:
+            line.insert(-1, self.rivalry.parent)
+        for one in reversed(line):
+            if result.digest in one.states:
+                return result.revision >= self.owed.get(one, 0)
+            if one in self.owed:
+                break
+        return False
+
+    def _name(self, result: Restored) -> str:
+        owners = [one for one in [*self.clusters, *self.replaced] if result.digest in one.states]
+        return f"revision {result.revision} of {owners[0] if owners else 'no cluster'}"
+
+    def _wrong(self, result: Restored, cluster: Cluster) -> Violation:
+        rule = "stale" if result.digest in cluster.states else "wrong state"
+        wanted = f"revision {self.owed.get(cluster)} of {cluster} or a later one"
+        return Violation(rule, f"got {self._name(result)}, but expected {wanted}")
+
+    async def check_past(self) -> Restored | None:
+        """Judge a restore to a moment that the stored log must cover, if there is one."""
+        self.observe()
+        world, cluster, files = self._world, self.production, self._bucket.files.values()
+        backups = [one for one in self._bucket.files_of(cluster) if one.is_full_backup]
+        if self.rivalry or not world.settings.is_continuous or not backups:
+            return None
+        first_ms = max(
+            cluster.undisturbed_ms + SETTLING_MS, backups[-world.settings.keep :][0].stored_ms
+        )
+        last_ms = world.now_ms - SETTLING_MS
+        if first_ms >= last_ms or any(one.has_wrong_date for one in files):
+            return None
+        until_ms = world.random.randrange(first_ms, last_ms)
+        result, revision = await self.restore(until_ms=until_ms), cluster.revision_at(until_ms)
+        if isinstance(result, str):
+            raise Violation("refused", result)
+        if revision and cluster.states.get(result.digest) != revision:
+            raise Violation("wrong moment", f"got {self._name(result)}, not revision {revision}")
+        world.reached["a restore gives a past moment"] += 1
+        return result
+
+    # Space
+
+    def check_space(self) -> None:
+        """After an undisturbed backup, a cluster has nothing older than the backups that it keeps.
+        The exceptions are locked files, and those from before a fork."""
+        world, settings = self._world, self._world.settings
+        for cluster in self.clusters:
+            if not self._has_settled(cluster, settings.interval_ms):
+                continue
+            if not cluster.full_backups:
+                raise Violation("stale", f"{cluster} has stored no backup")
+            last = cluster.full_backups[-1]
+            if last.stored_ms < world.now_ms - SETTLING_MS - settings.interval_ms:
+                raise Violation("stale", f"the last full backup of {cluster} is {last.name}")
+            if self.rivalry or last.stored_ms > world.now_ms - HOUR_MS:
+                continue
+            oldest = cluster.full_backups[-settings.keep - 1 :][0]
+            for file in self._bucket.files_of(cluster):
+                if file.stored_ms < oldest.stored_ms and file.locked_until_ms < last.stored_ms:
+                    raise Violation("unbounded", f"{file.name} remains after {last.name}")
+            world.reached["old files are gone"] += 1

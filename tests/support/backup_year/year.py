@@ -1,0 +1,378 @@
+"""Draws the events of a year. Several troubles overlap, because each kind has its own process."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import itertools
+import random
+import tempfile
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from unittest import mock
+
+import structlog
+
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.cluster.hold import RESTORED
+from coord.node.codec.kinds import CommandKind
+from coord.node.codec.snapshot import with_row
+from coord.pb import cluster_pb2
+from coord.replication.port import AppliedEntry, Role
+from coord.storage.backup import s3
+from coord.storage.backup.encryption import create_key
+from coord.testing.virtual_time import VirtualTime
+from tests.support.backup_year.bucket import Bucket, Client
+from tests.support.backup_year.cluster import NODE_IDS, Cluster, Disk, chunks_of
+from tests.support.backup_year.judge import SETTLING_MS, Judge, Restored, Rivalry
+from tests.support.backup_year.world import DAY_MS, HOUR_MS, MINUTE_MS, Settings, Violation, World
+from tests.support.core_machine import new_machine
+
+_CLOCK_ERRORS_MS = (5 * MINUTE_MS, 20 * MINUTE_MS, DAY_MS, 3 * DAY_MS, 40 * DAY_MS)
+
+
+class Year:
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.bucket = Bucket(world)
+        self._numbers = itertools.count(1)
+        self._key_files: dict[str, Path | None] = dict.fromkeys(NODE_IDS)
+        self._busy = asyncio.Lock()  # held while nodes stop or start
+        self._level = 13 if world.settings.starts_below_level_14 else HIGHEST_LEVEL
+        self.judge = Judge(world, self.bucket, self._empty_cluster("production"))
+
+    async def live(self, days: int) -> None:
+        self._replace_key(NODE_IDS)
+        self.judge.production.start()
+        mean_pauses_days = {
+            self._write: 0.4,
+            self._inspect: 6,
+            self._fail_over: 6,
+            self._compact: 8,
+            self._set_clocks: 25,
+            self._disturb_store: 15,
+            self._lock_files: 40,
+            self._rotate_key: 40,
+            self._rotate_credentials: 30,
+            self._change_clusters: 14,
+        }
+        tasks = [asyncio.create_task(self._repeat(*one)) for one in mean_pauses_days.items()]
+        tasks.append(asyncio.create_task(self.world.sleep(days * DAY_MS)))
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+            await self._inspect()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            for cluster in self.judge.clusters:
+                await cluster.stop(crash=True)
+
+    async def _repeat(self, event: Callable[[], Awaitable[None]], mean_pause_days: float) -> None:
+        while True:
+            await self._wait(round(self.world.random.expovariate(1 / mean_pause_days) * DAY_MS))
+            await event()
+
+    async def _wait(self, duration_ms: int) -> None:
+        self.judge.observe()
+        await asyncio.sleep(duration_ms / 1000)
+        self.judge.observe()
+
+    async def _wait_between(self, low_ms: int, high_ms: int) -> None:
+        await self._wait(self.world.between(low_ms, high_ms))
+
+    def _leading(self) -> list[Cluster]:
+        return [one for one in self.judge.clusters if one.leader]
+
+    async def _write(self) -> None:
+        for cluster in self._leading():
+            cluster.write()
+        self.judge.check_space()
+
+    async def _inspect(self) -> None:
+        await self.judge.check_latest()
+        if self.world.chance(0.5):
+            await self.judge.check_past()
+
+    async def _compact(self) -> None:
+        for cluster in self._leading():
+            self.world.note(f"{cluster} compacts its log")
+            cluster.compact()
+
+    # Nodes
+
+    async def _fail_over(self) -> None:
+        world = self.world
+        async with self._busy:
+            if not self._leading():
+                return
+            cluster = world.random.choice(self._leading())
+            old = cluster.leader
+            cluster.write()
+            kind = world.random.choice(
+                ["handover", "partition", "crash", "aimed crash", "restart", "power cut"]
+            )
+            world.reach(f"failover: {kind}", cluster)
+            if kind in ("handover", "partition"):
+                cluster.elect()
+                if cluster.leader is not old:
+                    cluster.write()
+                    await self._wait_between(1, 10 if kind == "handover" else 10 * HOUR_MS)
+                    old.become(Role.FOLLOWER)
+                return
+            if kind == "aimed crash":
+                old.requests_until_crash = world.random.randint(1, 40)
+                while cluster.leader is old:
+                    await self._wait(HOUR_MS)
+            node_ids = NODE_IDS if kind in ("restart", "power cut") else [old.node_id]
+            await cluster.stop(*node_ids, crash=kind != "restart")
+            await self._wait_between(500, DAY_MS if kind == "power cut" else MINUTE_MS)
+            cluster.start()
+            if world.chance(0.3):
+                await self._wait_between(1, 2_000)
+                world.reach("a new leader is replaced within seconds")
+                old = cluster.leader
+                cluster.elect()
+                if cluster.leader is not old:
+                    old.become(Role.FOLLOWER)
+        if world.chance(0.3):
+            await self._wait_between(1, MINUTE_MS)
+            await self.judge.check_latest()
+
+    async def _set_clocks(self) -> None:
+        world = self.world
+        cluster = world.random.choice(self.judge.clusters)
+        error_ms = world.random.choice(_CLOCK_ERRORS_MS) * world.random.choice([-1, 1])
+        if cluster.leader and world.chance(0.3):
+            world.reach("the leader's clock is wrong", f"{cluster} {error_ms / DAY_MS:.3f} days")
+            cluster.clock_errors_ms[cluster.leader.node_id] = error_ms
+        else:
+            way = "ahead" if error_ms > 0 else "behind"
+            world.reach(f"all clocks are {way}", f"{cluster} {error_ms / DAY_MS:.3f} days")
+            cluster.clock_error_ms = error_ms
+            cluster.disturb()
+        await self._wait_between(6 * HOUR_MS, 10 * DAY_MS)
+        await self.judge.check_latest()
+        world.note(f"the clocks of {cluster} are right")
+        cluster.clock_error_ms, cluster.clock_errors_ms = 0, {}
+        cluster.disturb()
+        await self._wait(SETTLING_MS + world.settings.interval_ms)
+        await self.judge.check_latest()
+
+    # The store
+
+    async def _disturb_store(self) -> None:
+        world, bucket = self.world, self.bucket
+        kind = world.random.choice(["down", "unreliable", "slow"])
+        world.reach(f"the store is {kind}")
+        if kind == "slow":
+            world.slowest_job_ms = 10 * MINUTE_MS
+        else:
+            bucket.failure_rate = 1 if kind == "down" else world.random.choice([0.02, 0.1, 0.3])
+        await self._wait_between(6 * HOUR_MS, 6 * DAY_MS)
+        await self.judge.check_latest()
+        world.note("the store has recovered")
+        bucket.failure_rate, world.slowest_job_ms = 0, 50
+
+    async def _lock_files(self) -> None:
+        world, bucket = self.world, self.bucket
+        lock_ms = world.between(3 * DAY_MS, 20 * DAY_MS)
+        if bucket.files and world.chance(0.5):
+            file = world.random.choice(list(bucket.files.values()))
+            world.reach("one file is locked", file.name)
+            file.locked_until_ms = max(file.locked_until_ms, world.now_ms + 2 * lock_ms)
+        else:
+            world.reach("new files are locked", f"for {lock_ms / DAY_MS:.1f} days")
+            bucket.lock_ms = lock_ms
+            await self._wait_between(DAY_MS, 15 * DAY_MS)
+            bucket.lock_ms = 0
+
+    async def _rotate_credentials(self) -> None:
+        bucket = self.bucket
+        self.world.reach("credentials are rotated")
+        bucket.current_secret += 1
+        bucket.accepted_secrets.add(bucket.current_secret)
+        await self._wait_between(1, DAY_MS)
+        bucket.accepted_secrets = {bucket.current_secret}
+
+    async def _rotate_key(self) -> None:
+        """The new key reaches one node after another."""
+        self.world.reach("the key is rotated")
+        first, *others = self.world.random.sample(NODE_IDS, len(NODE_IDS))
+        self._replace_key([first])
+        for node_id in others:
+            await self._wait_between(MINUTE_MS, 5 * DAY_MS)
+            self._key_files[node_id].write_bytes(self._key_files[first].read_bytes())
+            for cluster in self.judge.clusters:
+                cluster.disturb()
+
+    def _replace_key(self, node_ids: list[str] | tuple[str, ...]) -> None:
+        new = self.world.folder / f"{next(self._numbers)}.key"
+        key = create_key(new)
+        self.judge.keys[key.id] = key
+        for node_id in node_ids:
+            path = self._key_files[node_id] = self.world.folder / f"{node_id}.key"
+            path.touch(0o600)
+            path.write_bytes(new.read_bytes())
+        for cluster in self.judge.clusters:
+            cluster.disturb()
+
+    # Other clusters
+
+    def _cluster(self, role: str, disk: Disk) -> Cluster:
+        return Cluster(self.world, f"{role}-{next(self._numbers)}", disk, self._key_files)
+
+    def _empty_cluster(self, role: str) -> Cluster:
+        chunks = chunks_of(new_machine(level=self._level))
+        return self._cluster(role, Disk(chunks, [AppliedEntry(1, 0, None)], 0))
+
+    def _restored_cluster(self, role: str, backup: Restored) -> Cluster:
+        """See `coord.node.recovery.seed`."""
+        chunks = list(with_row(iter(backup.chunks), (RESTORED, ())))
+        disk = Disk(chunks, [AppliedEntry(2, 1, None)], self.world.now_ms // 1000)
+        cluster = self._cluster(role, disk)
+        cluster.start()
+        cluster.commit()
+        return cluster
+
+    async def _resume(self, cluster: Cluster) -> None:
+        await self._wait_between(MINUTE_MS, DAY_MS)
+        cluster.commit(CommandKind.RESUME_CLUSTER)
+        cluster.write()
+
+    async def _change_clusters(self) -> None:
+        """Only one rival exists at a time."""
+        if self._level < HIGHEST_LEVEL:
+            await self._upgrade()
+        elif self.judge.production in self.judge.owed:
+            events = [self._lose_production, self._copy_disk, self._restore_for_drill]
+            await self.world.random.choices([*events, self._found_again], [3, 4, 2, 1])[0]()
+
+    async def _upgrade(self) -> None:
+        await self._wait(30 * DAY_MS)
+        async with self._busy:
+            self.world.reach("the cluster is upgraded")
+            self._level = HIGHEST_LEVEL
+            request = cluster_pb2.RaiseLevelRequest(level=HIGHEST_LEVEL)
+            self.judge.production.commit(CommandKind.RAISE_LEVEL, request.SerializeToString())
+
+    async def _lose_production(self) -> None:
+        world, judge, old = self.world, self.judge, self.judge.production
+        async with self._busy:
+            past = await judge.check_past()
+            await old.stop(crash=True)
+            world.reach("production is lost, and restored" + (" to the past" if past else ""))
+            await self._wait_between(MINUTE_MS, DAY_MS)
+            backup = past or await judge.check_latest()
+            assert backup is not None
+            judge.replaced.append(old)
+            judge.production = self._restored_cluster("production", backup)
+            await self._resume(judge.production)
+        await self._wait_between(HOUR_MS, 4 * DAY_MS)
+        await judge.check_latest()
+        if world.chance(0.3):
+            world.reach("a replaced cluster starts again")
+            async with self._busy:
+                judge.rivalry = Rivalry(judge.replaced.pop(), judge.production)
+                old.start()
+            await self._end_rivalry()
+        elif judge.production in judge.owed and world.chance(0.5):
+            for one in judge.replaced:
+                await self._delete_files_of(one)
+
+    async def _copy_disk(self) -> None:
+        world, judge, original = self.world, self.judge, self.judge.production
+        async with self._busy:
+            disk = original.copy_disk()
+        if world.chance(0.7):
+            await self._wait_between(HOUR_MS, 15 * DAY_MS)
+        async with self._busy:
+            copy = self._cluster("copy", disk)
+            judge.rivalry = Rivalry(original, copy)
+            is_pruned = all(one.stored_ms > disk.taken_ms for one in self.bucket.files_of(original))
+            world.reach("a copy starts" + (" after all its files were pruned" if is_pruned else ""))
+            copy.start()
+            copy.write()
+        await self._end_rivalry()
+
+    async def _restore_for_drill(self) -> None:
+        judge = self.judge
+        async with self._busy:
+            backup = await judge.check_latest()
+            assert backup is not None
+            self.world.reach("a restored cluster runs alongside production")
+            drill = self._restored_cluster("drill", backup)
+            judge.rivalry = Rivalry(judge.production, drill)
+            await self._resume(drill)
+        await self._end_rivalry()
+
+    async def _found_again(self) -> None:
+        async with self._busy:
+            self.world.reach("an empty cluster of the same name starts")
+            stranger = self._empty_cluster("stranger")
+            self.judge.rivalry = Rivalry(self.judge.production, stranger, is_related=False)
+            stranger.start()
+            stranger.write()
+        await self._end_rivalry()
+
+    async def _end_rivalry(self) -> None:
+        """The rival runs for a while. Some time after it has stopped, the operator cleans up."""
+        judge = self.judge
+        rival = judge.clusters[1]
+        await self._wait_between(10 * MINUTE_MS, 15 * DAY_MS)
+        await judge.check_latest()
+        async with self._busy:
+            self.world.note(f"{rival} stops")
+            await rival.stop(crash=self.world.chance(0.5))
+        await self._wait_between(DAY_MS, 15 * DAY_MS)
+        await judge.check_latest()
+        while judge.production not in judge.owed:
+            await self._wait(DAY_MS)
+        await self._delete_files_of(rival)
+        judge.rivalry = None
+        judge.production.disturb()
+        await judge.check_latest()
+
+    async def _delete_files_of(self, cluster: Cluster) -> None:
+        files = self.bucket.files_of(cluster)
+        await self._wait(max([0, *[one.locked_until_ms - self.world.now_ms for one in files]]))
+        self.world.note(f"the operator deletes the files of {cluster}")
+        for file in files:
+            self.bucket.files.pop(file.name, None)
+
+
+def live_a_year(seed: int, days: int = 365, diary: list[str] | None = None) -> World:
+    """Return the world at the end, or raise a Violation with the last lines of its diary."""
+    with (
+        tempfile.TemporaryDirectory(prefix="coord-year-") as folder,
+        asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner,
+    ):
+        try:
+            return runner.run(_live(seed, days, Path(folder), [] if diary is None else diary))
+        finally:
+            gc.unfreeze()  # loading a snapshot freezes the heap
+
+
+async def _live(seed: int, days: int, folder: Path, diary: list[str]) -> World:
+    loop = asyncio.get_running_loop()
+    with VirtualTime(loop).running() as time:
+        world = World(seed, Settings.of(seed), time, folder)
+        world.diary = diary
+        loop.run_in_executor = world.run_in_executor
+        year = Year(world)
+        with (
+            mock.patch.object(s3, "_new_client", lambda: (Client(year.bucket),) * 2),
+            mock.patch("secrets.token_bytes", random.Random(seed).randbytes),
+            structlog.testing.capture_logs() as logs,
+        ):
+            try:
+                await year.live(days)
+            except Violation as violation:
+                violation.add_note(f"python -m tests.support.backup_year {seed} --diary")
+                violation.add_note("\n".join([str(world.settings), *world.diary[-30:]]))
+                raise
+    if crashes := [one for one in logs if one["event"] == "backup.crashed"]:
+        raise Violation("crashed", str(crashes[0]))
+    return world
