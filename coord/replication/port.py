@@ -287,6 +287,9 @@ class ReplicaStatus:
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
     blocked: tuple[str, ...] = ()  # connected peers whose client port this node cannot reach
     epoch: str = ""  # see `coord.replication.epoch`
+    # The state may lack entries that were committed before this node started or, on a leader,
+    # before it was elected. No callback reports the end of this.
+    catching_up: bool = False
 
 
 class AppliedEntry(NamedTuple):
@@ -306,6 +309,11 @@ class KeepsLog(Protocol):
         """Return the next applied entries after the one with this index and term: one, and as many
         more as fit in `max_bytes`. Return None if the log lacks that entry. Entries that are only
         on disk are loaded for a later call, unless the replica has failed."""
+        ...
+
+    def end_of_term(self, term: int) -> int:
+        """Return the index of the last entry of this term or an earlier one. If the log no longer
+        reaches back to it, return an index after it."""
         ...
 
 
