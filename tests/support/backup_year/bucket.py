@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -91,12 +91,11 @@ def _error(status: int, code: str) -> ClientError:
 class Client:
     """Both a boto3 client and its credentials, which it reads once and then after `expire`."""
 
-    def __init__(self, bucket: Bucket, signing_ms: Callable[[], int] | None = None) -> None:
+    def __init__(self, bucket: Bucket) -> None:
         self._bucket = bucket
         self._world = bucket.world
         self._node = current_node.get()
         self._secret: int | None = None
-        self._signing_ms = signing_ms
 
     def expire(self) -> None:
         self._secret = None
@@ -119,7 +118,7 @@ class Client:
         if self._secret not in bucket.accepted_secrets:
             world.reached["the store refuses old credentials"] += 1
             raise _error(403, "InvalidAccessKeyId")
-        signed_ms = self._signing_ms() if self._signing_ms else node.clock.machine_ms()
+        signed_ms = node.clock.machine_ms()
         if world.settings.checks_request_time and abs(signed_ms - world.now_ms) > MAX_SKEW_MS:
             world.reached["the store refuses a request's time"] += 1
             raise _error(403, "RequestTimeTooSkewed")

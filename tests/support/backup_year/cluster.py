@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from coord.core.base.refusal import Rejected
 from coord.core.machine import Machine
+from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import store_of
@@ -122,7 +123,8 @@ class Node:
         store.new_thread = Thread
         continuous = LogBackup(config, self, self, store) if settings.is_continuous else None
         schedule = BackupSchedule(config, self, self.clock.wall_ms, continuous, store)
-        return [asyncio.create_task(job.run()) for job in (schedule, continuous) if job]
+        jobs = [end_branches(self), *[job.run() for job in (schedule, continuous) if job]]
+        return list(map(asyncio.create_task, jobs))
 
     def _machine_ns(self) -> int:
         error_ms = self.cluster.clock_errors_ms.get(self.node_id, self.cluster.clock_error_ms)
@@ -186,6 +188,16 @@ class Node:
         if not log[0].at <= index <= self.applied_index or log[index - log[0].at].term != term:
             return None
         return self.cluster.entries_after(index)[: self.applied_index - index]
+
+    def end_of_term(self, term: int) -> int:
+        log = self.cluster.log
+        return next((one.at for one in reversed(log) if one.term <= term), log[0].at - 1)
+
+    async def transfer_leadership(self, target: str | None = None) -> None:
+        await self.read_barrier()
+        self._world.reach("a leader hands over because of its clock")
+        self.cluster.elect(target, is_drawn=False)
+        self.become(Role.FOLLOWER)
 
     # The proposer
 
@@ -308,14 +320,18 @@ class Cluster:
         if self.leader is None:
             self.elect()
 
-    def elect(self) -> None:
-        """A previous leader learns of its successor only through `Node.become`."""
-        living = [one for one in self.nodes.values() if not one.is_dead]
-        self.leader = self.world.random.choice(living)
+    def elect(self, target: str | None = None, *, is_drawn: bool = True) -> None:
+        """Elect another node. A previous leader learns of that only through `Node.become`. Only an
+        election that the test has drawn excuses a delay."""
+        living = [one for one in self.nodes.values() if not one.is_dead and one is not self.leader]
+        self.leader = self.world.random.choice(
+            [one for one in living if one.node_id == target] or living
+        )
         self.term += 1
         self._append(None)
         self.leader.become(Role.LEADER)
-        self.disturb()
+        if is_drawn:
+            self.disturb()
         self.world.note(f"{self}/{self.leader} leads in term {self.term}")
 
     def depose(self, node: Node) -> None:

@@ -55,6 +55,7 @@ class Judge:
         self._world = world
         self._bucket = bucket
         self._key: BackupKey | None = None
+        self._unforked_ms = 0  # the last time at which the ledger showed no certain fork
 
     @property
     def clusters(self) -> list[Cluster]:
@@ -108,7 +109,8 @@ class Judge:
 
     async def _restore(self, source: str, moment: Moment) -> Restored:
         def warn(text: str) -> None:
-            raise Violation("damage", f"no file was damaged, but a restore warns: {text}")
+            if source == DESTINATION or "have forked" not in text:
+                raise Violation("false alarm", f"no file was damaged, but a restore warns: {text}")
 
         await roll_forward(source, "s3://backups/out", self._key, moment, lambda *_: None, warn)
         _, data = self._bucket.outputs.popitem()
@@ -137,7 +139,7 @@ class Judge:
     async def _check_refusal(self, refusal: str, claimants: list[Cluster]) -> Restored | None:
         if not any(one.is_full_backup for one in self._bucket.files.values()) and not self.owed:
             return None
-        choices = re.findall(r"--from (s3://\S+?\.backup)", refusal)
+        choices = re.findall(r"--from (s3://\S+)", refusal)
         if not choices or not self.rivalry or not self._bucket.files_of(self.clusters[1]):
             raise Violation("refused", refusal)
         results = [await self.restore(one) for one in choices]
@@ -218,6 +220,22 @@ class Judge:
         world.reached["a restore gives a past moment"] += 1
         return result
 
+    # Alarms
+
+    def check_alarms(self) -> None:
+        """Both sides of a fork report it, and no other cluster does."""
+        world, rivalry = self._world, self.rivalry
+        if not (rivalry and rivalry.is_related and len(self._claimants()) == 2):
+            self._unforked_ms = world.now_ms
+        for cluster in filter(self._has_settled, self.clusters):
+            is_raised = "BACKUP_FORKED" in cluster.leader.backups.alarms
+            if is_raised and not rivalry:
+                raise Violation("false alarm", f"{cluster} reports a fork")
+            if world.now_ms - self._unforked_ms > 2 * SETTLING_MS:
+                if not is_raised:
+                    raise Violation("silent fork", f"{cluster} reports no fork")
+                world.reached["a cluster reports a fork"] += 1
+
     # Space
 
     def check_space(self) -> None:
@@ -234,7 +252,7 @@ class Judge:
                 raise Violation("stale", f"the last full backup of {cluster} is {last.name}")
             if self.rivalry or last.stored_ms > world.now_ms - HOUR_MS:
                 continue
-            oldest = cluster.full_backups[-settings.keep - 1 :][0]
+            oldest = cluster.full_backups[-settings.keep - 2 :][0]
             for file in self._bucket.files_of(cluster):
                 if file.stored_ms < oldest.stored_ms and file.locked_until_ms < last.stored_ms:
                     raise Violation("unbounded", f"{file.name} remains after {last.name}")

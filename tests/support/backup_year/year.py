@@ -89,6 +89,7 @@ class Year:
     async def _write(self) -> None:
         for cluster in self._leading():
             cluster.write()
+        self.judge.check_alarms()
         self.judge.check_space()
 
     async def _inspect(self) -> None:
@@ -117,14 +118,14 @@ class Year:
             world.reach(f"failover: {kind}", cluster)
             if kind in ("handover", "partition"):
                 cluster.elect()
+                cluster.write()
+                await self._wait_between(1, 10 if kind == "handover" else 10 * HOUR_MS)
                 if cluster.leader is not old:
-                    cluster.write()
-                    await self._wait_between(1, 10 if kind == "handover" else 10 * HOUR_MS)
                     old.become(Role.FOLLOWER)
                 return
             if kind == "aimed crash":
                 old.requests_until_crash = world.random.randint(1, 40)
-                while cluster.leader is old:
+                while not old.is_dead and cluster.leader is old:
                     await self._wait(HOUR_MS)
             node_ids = NODE_IDS if kind in ("restart", "power cut") else [old.node_id]
             await cluster.stop(*node_ids, crash=kind != "restart")
@@ -135,8 +136,7 @@ class Year:
                 world.reach("a new leader is replaced within seconds")
                 old = cluster.leader
                 cluster.elect()
-                if cluster.leader is not old:
-                    old.become(Role.FOLLOWER)
+                old.become(Role.FOLLOWER)
         if world.chance(0.3):
             await self._wait_between(1, MINUTE_MS)
             await self.judge.check_latest()
@@ -293,6 +293,10 @@ class Year:
             judge.rivalry = Rivalry(original, copy)
             is_pruned = all(one.stored_ms > disk.taken_ms for one in self.bucket.files_of(original))
             world.reach("a copy starts" + (" after all its files were pruned" if is_pruned else ""))
+            if world.chance(0.25):
+                world.reach("production is rolled back to the copy")
+                await original.stop(crash=True)
+                judge.production = copy
             copy.start()
             copy.write()
         await self._end_rivalry()
@@ -336,7 +340,7 @@ class Year:
         await judge.check_latest()
 
     async def _delete_files_of(self, cluster: Cluster) -> None:
-        files = self.bucket.files_of(cluster)
+        files = [one for one in self.bucket.files_of(cluster) if not self.judge.production.owns(one)]
         await self._wait(max([0, *[one.locked_until_ms - self.world.now_ms for one in files]]))
         self.world.note(f"the operator deletes the files of {cluster}")
         for file in files:
@@ -361,10 +365,12 @@ async def _live(seed: int, days: int, folder: Path, diary: list[str]) -> World:
         world = World(seed, Settings.of(seed), time, folder)
         world.diary = diary
         loop.run_in_executor = world.run_in_executor
-        year = Year(world)
+        year, secret = Year(world), random.Random(f"secrets {seed}")
         with (
             mock.patch.object(s3, "_new_client", lambda: (Client(year.bucket),) * 2),
-            mock.patch("secrets.token_bytes", random.Random(seed).randbytes),
+            mock.patch("secrets.token_bytes", secret.randbytes),
+            mock.patch("secrets.randbelow", secret.randrange),
+            mock.patch("time.time", lambda: world.now_ms / 1000),
             structlog.testing.capture_logs() as logs,
         ):
             try:
