@@ -21,6 +21,7 @@ import structlog
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
+from coord.node.backup_encryption import EncryptedBackups
 from coord.node.backup_history import BackupHistory, Survey, submit
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
@@ -30,7 +31,7 @@ from coord.node.rpc.services.backups import backup_parts
 from coord.node.rpc.services.context import Backend
 from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
-from coord.replication.port import NotLeaderError, ReplicationError
+from coord.replication.port import CLOCK_ALARM, NotLeaderError, ReplicationError
 from coord.storage.backup.ancestry import branch_of
 from coord.storage.backup.destination import Destination
 from coord.storage.backup.encryption import BackupKey
@@ -41,7 +42,9 @@ from coord.storage.backup.store import BackupStore
 
 _POLL_S: Final = 0.5
 _FIRST_RETRY_MS: Final = 10_000
-_HAND_OVER_AGAIN_S: Final = 30.0
+_HAND_OVER_PAUSES_S: Final = 30.0, 3_600.0  # the first and the longest: every clock may be wrong
+# S3's error code. It also shows a wrong clock that no majority of the voters can overrule.
+_S3_REJECTS_TIME: Final = "RequestTimeTooSkewed"
 # A completed slot that lies further ahead than this came from a wrong clock.
 _MAX_CLOCK_SKEW_MS: Final = 600_000
 _LEVEL_TOO_LOW: Final = (
@@ -83,6 +86,7 @@ class BackupSchedule:
         self._backend = backend
         self._wall_ms = wall_ms
         self._log = structlog.get_logger("coord.backup")
+        self._encrypted = EncryptedBackups()
         self._failures = 0
         self._retry_at = 0.0
         self._done_at_failure = 0  # the last completed slot when this node last failed
@@ -98,8 +102,7 @@ class BackupSchedule:
     async def step(self) -> None:
         """Take the backup that is due on this node, if any, and report the outcome."""
         state, loop = self._backend.state, asyncio.get_running_loop()
-        if backups_of(state).slot_unix_ms != self._done_at_failure:
-            self._clear()  # some leader has completed a backup since
+        self._drop_outdated_alarms()
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
             self._history.reset()
@@ -123,23 +126,29 @@ class BackupSchedule:
                 if problem:
                     self._report(problem)
 
+    def _drop_outdated_alarms(self) -> None:
+        """Some leader may have completed a backup since they were raised."""
+        done, activity = backups_of(self._backend.state).slot_unix_ms, self._backend.backups
+        if done != self._done_at_failure:
+            self._clear()
+        if done != activity.unencrypted_slot_ms:
+            activity.unencrypted_slot_ms = 0
+
     async def _hand_over_if_clock_is_wrong(self) -> None:
         """A store checks the time of a request, and TLS that of a certificate. Both use the
         machine's clock, even if the majority's time has replaced it elsewhere."""
         backend, now = self._backend, asyncio.get_running_loop().time()
-        if not backend.clock.correction_ms():
-            self._hand_overs = 0
-        elif (
-            backend.leadership.is_leader
-            and backend.backups.failure.error
-            and now >= self._hand_over_at
-        ):
-            members = backend.leadership.members.values()
-            peers = [m.node_id for m in members if not m.learner and m.node_id != backend.node_id]
+        error = backend.backups.failure.error
+        if not error or not backend.leadership.is_leader or now < self._hand_over_at:
+            return
+        status = backend.replicator.status()
+        peers = [m.node_id for m in status.members if not m.learner and m.node_id != status.node_id]
+        if peers and (CLOCK_ALARM in status.alarms or _S3_REJECTS_TIME in error):
             # The usual choice may have a wrong clock too, and would then hand back each time.
             targets = [None, *sorted(peers)]
             target = targets[self._hand_overs % len(targets)]
-            self._hand_overs, self._hand_over_at = self._hand_overs + 1, now + _HAND_OVER_AGAIN_S
+            self._hand_over_at = now + backoff(*_HAND_OVER_PAUSES_S, min(self._hand_overs, 10))
+            self._hand_overs += 1
             self._log.warning("backup.handing_over", why="backups fail, and the clock is wrong")
             with suppress(ReplicationError):
                 await backend.replicator.transfer_leadership(target)
@@ -190,6 +199,13 @@ class BackupSchedule:
                 f"node {backend.node_id}, or set backup_history = false"
             )
         manifest = await in_thread(lambda: series.read_back(name, key))
+        # The alarm outlasts the encrypted backups, which pruning will delete.
+        lost_encryption = key is None and (
+            backend.backups.unencrypted_slot_ms
+            or await in_thread(
+                lambda: self._encrypted.are_among(place, lambda: sorted(survey.taken))
+            )
+        )
         record = pb.RecordBackupRequest(
             revision=manifest.revision,
             created_unix_ms=manifest.created_unix_ms,
@@ -199,6 +215,7 @@ class BackupSchedule:
         await self._advance(series_id, slot)
         self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
         self._stored(slot)
+        backend.backups.unencrypted_slot_ms = slot if lost_encryption else 0
         # A new leader may be a copy. It spares all backups of the original until that has had an
         # interval in which to show the fork.
         keep = config.backup_keep + (survey.ancestry.branch != self._pruned_in_branch)
@@ -212,6 +229,7 @@ class BackupSchedule:
         """Extra backups become rarer, or a lasting fault would soon replace all the older ones."""
         is_extra = slot % self._config.backup_interval_ms
         self._extra_pause_ms = max(_FIRST_RETRY_MS, 4 * self._extra_pause_ms) if is_extra else 0
+        self._hand_overs = 0
         self._history.backup_stored()
         if self._continuous is not None:
             self._continuous.backup_stored()

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from coord.cli.cluster.doctor_backup_settings import differences
 from coord.cli.output import byte_count, duration
 from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
@@ -19,6 +20,7 @@ from coord.client.cluster_types import (
     MemberStatus,
     NamespaceQuota,
     NodeDiagnosis,
+    ObjectCount,
 )
 from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
@@ -71,7 +73,7 @@ _ALARM_ADVICE: Final = {
     "BACKUP_FAILED": "See the check `backups`, and the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }
-# The cluster works around these faults, so they are only warnings.
+# The cluster keeps working despite these faults, so they are only warnings.
 _DEGRADED_ADVICE: Final = {
     "DISK_SLOW": "Its syncs take much longer than another node's. Check the disk's IOPS limit, and "
     "look for other programs that use the disk.",
@@ -81,6 +83,8 @@ _DEGRADED_ADVICE: Final = {
     "BACKUP_FORKED": "The backups have forked: a copy of this cluster, or one that was restored or "
     "rolled back, has written to the same backup_destination. Stop it or change its destination, "
     "and delete its files. `coord backup list DESTINATION` shows both histories.",
+    "BACKUP_UNENCRYPTED": "It stored an unencrypted backup after encrypted ones. Set its "
+    "backup_key_file and restart it. Then delete the unencrypted files.",
 }
 
 
@@ -114,6 +118,7 @@ class Evidence:
     level: FeatureLevel | Missing = _NOT_ASKED
     queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
     namespace: NamespaceQuota | Missing = _NOT_ASKED
+    counts: Sequence[ObjectCount] | Missing = ()  # an older leader reports none
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
@@ -636,6 +641,20 @@ def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
         yield Result(Status.WARNING, f"nearly full as well: {counted(more, 'queue')}", advice)
 
 
+def _objects(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.counts, Missing):
+        yield _skipped("object counts", evidence.counts)
+        return
+    for one in evidence.counts:
+        if one.count >= NEARLY_FULL * one.limit:
+            yield Result(
+                Status.WARNING,
+                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}",
+                "Delete those that you no longer need. At the limit, new ones are rejected.",
+            )
+    yield Result(Status.OK, "no limit on the number of objects is reported as nearly reached")
+
+
 def _backups(evidence: Evidence) -> Iterator[Result]:
     backup, level = evidence.status.backup, evidence.level
     if backup.failed_unix_ms:
@@ -662,6 +681,18 @@ def _backups(evidence: Evidence) -> Iterator[Result]:
     elif not backup.interval_ms and age_ms > DAY_MS + _BACKUP_SLACK_MS:
         yield Result(Status.WARNING, message, f"Run `coord backup create`{_SCHEDULE_ADVICE}")
     yield Result(Status.OK, message)
+
+
+def _backup_settings(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.nodes, Missing) and evidence.status.backup.interval_ms:
+        yield _skipped("backup settings", evidence.nodes)
+        return
+    for one in differences(evidence.measured, evidence.status.leader):
+        yield Result(Status.WARNING, *one)
+    # A node of an older release has no fault, so it must not fail --strict as a skipped check.
+    compared = {one.id for one in evidence.measured if one.backup_destination is not None}
+    silent = ", ".join(one.id for one in evidence.reachable if one.id not in compared)
+    yield Result(Status.OK, "no differences" + (silent and f"; not reported by {silent}"))
 
 
 def _hold(evidence: Evidence) -> Iterator[Result]:
@@ -757,7 +788,9 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "certificates": _certificates,
     "tokens": _tokens,
     "quotas": _quotas,
+    "objects": _objects,
     "backups": _backups,
+    "backup-settings": _backup_settings,
     "ownership": _ownership,
     "schedules": _schedules,
     "cleanups": _cleanups,

@@ -31,8 +31,11 @@ class Failure:
 @dataclass(slots=True)
 class BackupActivity:
     """`interval_ms` is 0 without a schedule, and `log_interval_ms` without continuous backup. Only
-    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise. A leader
-    sets `is_forked` while the destination has another history of this cluster."""
+    a leader knows the latest period that can be restored. Its Unix times are 0 otherwise.
+
+    `unencrypted_slot_ms` is the slot of the last scheduled backup if this node stored it without a
+    key after encrypted ones, and 0 otherwise. A leader sets `is_forked` while the destination has
+    another history of this cluster."""
 
     running: int = 0
     pace: Pace = field(default_factory=Pace)
@@ -43,6 +46,7 @@ class BackupActivity:
     restorable_from_ms: int = 0
     restorable_until_ms: int = 0
     is_forked: bool = False
+    unencrypted_slot_ms: int = 0
 
     @property
     def failure(self) -> Failure:
@@ -51,5 +55,9 @@ class BackupActivity:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        raised = {"BACKUP_FAILED": bool(self.failure.error), "BACKUP_FORKED": self.is_forked}
-        return tuple(alarm for alarm, is_raised in raised.items() if is_raised)
+        raised = {
+            "BACKUP_FAILED": self.failure.error,
+            "BACKUP_FORKED": self.is_forked,
+            "BACKUP_UNENCRYPTED": self.unencrypted_slot_ms,
+        }
+        return tuple(alarm for alarm, cause in raised.items() if cause)

@@ -161,6 +161,18 @@ async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(node: Sched
     assert await node.step(2) == [2, 20]
 
 
+async def test_a_wrong_clock_neither_hides_nor_stops_nor_prunes_newer_backups(
+    node: Scheduled,
+) -> None:
+    """The clock jumps ahead, returns, and later passes hours that already have a backup."""
+    for hour in (3, 20, 2, 20, 2, 3, 4):
+        await node.step(hour)
+        revision = node.backend.state.revision
+        stored = [info.manifest.revision for info in list_backups(node.directory).backups]
+        assert stored[-1] == revision
+        assert stored in ([revision], [revision - 1, revision])
+
+
 async def test_clusters_with_one_name_share_a_destination(node: Scheduled) -> None:
     await node.step(1)
     async with local_node() as local:
@@ -194,6 +206,24 @@ async def test_scheduled_backups_are_encrypted(tmp_path: Path) -> None:
     (info,) = list_backups(node.directory).backups
     assert info.key_id == key.id
     verified(info.path, key)
+
+
+async def test_an_unencrypted_backup_after_encrypted_ones_raises_an_alarm(tmp_path: Path) -> None:
+    create_key(key := tmp_path / "key")
+    async with local_node() as local:
+        keyed = Scheduled(local, tmp_path / "backups", backup_key_file=key)
+        plain, activity = Scheduled(local, keyed.directory), local.server.backend.backups
+        async with keyed.client, plain.client:
+            raised = []
+            for hour, leader in enumerate([plain, plain, keyed, plain, plain, plain, keyed], 1):
+                await leader.step(hour)
+                raised.append(activity.alarms == ("BACKUP_UNENCRYPTED",))
+            assert raised == [False, False, False, True, True, True, False]
+            await plain.step(8)
+            await keyed.schedule._advance(backups_of(plain.backend.state).series, 9 * HOUR_MS)
+            assert activity.alarms
+            await plain.step(9)  # another leader has taken this slot
+            assert not activity.alarms
 
 
 def test_a_leader_without_the_schedule_is_reported() -> None:
