@@ -21,7 +21,7 @@ from coord.pb import backup_pb2 as pb
 from coord.storage.backup.ancestry import series_of
 from coord.storage.backup.destination import PIECE_SUFFIX, SUFFIX, Destination
 from coord.storage.backup.encryption import BackupKey
-from coord.storage.backup.errors import BackupError, DamagedBackupError
+from coord.storage.backup.errors import BackupError, DamagedBackupError, WrongKeyError
 from coord.storage.backup.format import BackupReader
 from coord.storage.backup.listing import list_for_restore
 from coord.storage.backup.locations import Location, open_destination, split_file
@@ -57,7 +57,10 @@ async def roll_forward(
             warn(f"the backups in {folder} have forked; using the history that ends with {last}")
         route.check(moment)
         out.upload(route.backups[0]).abort()  # a wrong path must fail before the long part
-        for name in route.backups:
+        # A new key reaches a full backup before it reaches the log.
+        key_id, backups = key.id if key else "", route.period.backups
+        readable = [name for name in route.backups if backups[name].key_id == key_id]
+        for name in readable or route.backups:
             try:
                 info = await _RollForward(place, key, route, name, moment, progress).save(out)
             except DamagedBackupError as error:
@@ -147,6 +150,11 @@ class _RollForward:
                 if piece.last <= self._index:  # none of its entries is needed
                     continue
                 cause = f"{self._place.path(piece.name)} is damaged ({error.cause})"
+                break
+            except WrongKeyError as error:
+                if piece.last <= self._index:
+                    continue
+                cause = f"the key was changed ({error})"
                 break
             except BackupError as error:
                 if not isinstance(error.__cause__, FileNotFoundError):

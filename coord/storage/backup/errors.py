@@ -23,6 +23,10 @@ class DamagedBackupError(BackupError):
         self.cause = cause
 
 
+class WrongKeyError(BackupError):
+    """A backup needs another key than the given one, or none."""
+
+
 class NewerBackupError(BackupError):
     """A backup was written by a newer build."""
 

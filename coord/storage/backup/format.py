@@ -26,7 +26,12 @@ import zstandard
 from coord.common.records import dataclass
 from coord.storage.backup.ancestry import Ancestry, parse_ancestry
 from coord.storage.backup.encryption import BackupKey, BlockCipher
-from coord.storage.backup.errors import BackupError, DamagedBackupError, NewerBackupError
+from coord.storage.backup.errors import (
+    BackupError,
+    DamagedBackupError,
+    NewerBackupError,
+    WrongKeyError,
+)
 from coord.storage.backup.manifest import (
     BackupInfo,
     Manifest,
@@ -300,15 +305,15 @@ def is_footer(data: bytes, file_size: int) -> bool:
 def _check_key(name: str, key_id: str, key: BackupKey | None) -> None:
     if key is None:
         if key_id:
-            raise BackupError(f"backup {name} is encrypted; pass key {key_id} with --key-file")
+            raise WrongKeyError(f"backup {name} is encrypted; pass key {key_id} with --key-file")
     elif not key_id:
         # Otherwise anyone who can write to the destination could substitute a forged backup.
-        raise BackupError(
+        raise WrongKeyError(
             f"backup {name} is not encrypted, so the key cannot prove that it is authentic; "
             "if you trust the file, omit --key-file"
         )
     elif key_id != key.id:
-        raise BackupError(
+        raise WrongKeyError(
             f"wrong key for backup {name}: it was encrypted with key {key_id}, but the key file "
             f"holds key {key.id}"
         )

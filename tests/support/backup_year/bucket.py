@@ -32,6 +32,7 @@ class File:
     locked_until_ms: int
     revision: int
     has_wrong_date: bool
+    key_id: str
 
     @property
     def is_full_backup(self) -> bool:
@@ -45,6 +46,7 @@ class Bucket:
     def __init__(self, world: World) -> None:
         self.world = world
         self.files: dict[str, File] = {}
+        self.full_backups: list[File] = []  # including the deleted ones
         self.uploads: dict[str, tuple[str, bytearray]] = {}
         self.outputs: dict[str, bytes] = {}  # what the operator's commands wrote
         self.failure_rate = 0.0
@@ -58,15 +60,19 @@ class Bucket:
         return [one for one in self.files.values() if one.writer is cluster]
 
     def store(self, name: str, data: bytes, writer: Cluster) -> None:
-        world, manifest = self.world, read_header(io.BytesIO(data).read, name).manifest
-        now_ms = world.now_ms
+        world, header = self.world, read_header(io.BytesIO(data).read, name)
+        now_ms, manifest = world.now_ms, header.manifest
         if (old := self.files.pop(name, None)) and old.writer is not writer:
             world.report("overwritten", f"{writer} replaced {name} of {old.writer}")
         revision = manifest.revision if manifest.applied_index else 0
         is_wrong = writer.clock_was_wrong_ms > now_ms - 2 * world.settings.interval_ms
-        file = File(name, data, writer, now_ms, now_ms + self.lock_ms, revision, is_wrong)
+        file = File(
+            name, data, writer, now_ms, now_ms + self.lock_ms, revision, is_wrong, header.key_id
+        )
         self.files[name] = file
         writer.stored(file)
+        if file.is_full_backup:
+            self.full_backups.append(file)
         world.note(f"  {writer}/{current_node.get()} stores {name} (revision {revision})")
 
     def delete(self, name: str, deleter: Cluster) -> None:

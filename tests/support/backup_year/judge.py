@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 import re
 from dataclasses import dataclass
+from datetime import datetime
 from typing import NamedTuple
 
 from coord.node.recovery.moments import Moment
@@ -95,17 +96,39 @@ class Judge:
     async def restore(self, source: str = DESTINATION, **limit: int) -> Restored | str:
         """Run `backup create --from`, and return the result or the refusal. If the command asks for
         another key, pass that."""
-        tried = []
+        tried, refusals = [], []
         while self._key not in tried:
             tried.append(self._key)
             try:
                 return await self._restore(source, Moment(**limit))
             except BackupError as error:
-                refusal = str(error)
+                refusals.append(refusal := str(error))
             if wanted := re.search(r"(?:pass|encrypted with) key (\w+)|omit --key-file", refusal):
                 self._world.reached["a restore asks for another key"] += 1
                 self._key = self.keys.get(wanted[1])
-        return refusal
+        return "\n".join(refusals)
+
+    async def _restore_latest(self, source: str = DESTINATION) -> Restored | str:
+        """If the end of the log cannot be used, a refusal must name a moment that can."""
+        result = await self.restore(source)
+        advice = isinstance(result, str) and re.search(r"pass --until (\S+)", result)
+        if not advice or not any(map(self._has_loose_end, [*self.clusters, *self.replaced])):
+            return result
+        self._world.reached["a restore names the last moment that it can reach"] += 1
+        until_ms = round(datetime.fromisoformat(advice[1]).timestamp() * 1000)
+        second = await self.restore(source, until_ms=until_ms)
+        return f"{result}, and then: {second}" if isinstance(second, str) else second
+
+    def _has_loose_end(self, cluster: Cluster) -> bool:
+        """Return whether a cluster has stored a piece of its log that no backup leads to: the
+        backup's upload has failed, or the backup has a newer key."""
+        backups = {one.name.removesuffix(".backup"): one for one in self._bucket.full_backups}
+        last = cluster.full_backups[-1] if cluster.full_backups else None
+        return any(
+            piece.name.rsplit(".", 2)[0] not in backups or (last and piece.key_id != last.key_id)
+            for piece in self._bucket.files_of(cluster)
+            if not piece.is_full_backup and (not last or piece.stored_ms >= last.stored_ms)
+        )
 
     async def _restore(self, source: str, moment: Moment) -> Restored:
         def warn(text: str) -> None:
@@ -120,7 +143,7 @@ class Judge:
     async def check_latest(self) -> Restored | None:
         """Judge a restore of the latest state. Return production's, if it can be restored."""
         self.observe()
-        result = await self.restore()
+        result = await self._restore_latest()
         self._world.note(f"restore: {result if isinstance(result, str) else result.revision}")
         claimants = self._claimants()
         if isinstance(result, str):
@@ -139,10 +162,10 @@ class Judge:
     async def _check_refusal(self, refusal: str, claimants: list[Cluster]) -> Restored | None:
         if not any(one.is_full_backup for one in self._bucket.files.values()) and not self.owed:
             return None
-        choices = re.findall(r"--from (s3://\S+)", refusal)
+        choices = dict.fromkeys(re.findall(r"--from (s3://\S+)", refusal))
         if not choices or not self.rivalry or not self._bucket.files_of(self.clusters[1]):
             raise Violation("refused", refusal)
-        results = [await self.restore(one) for one in choices]
+        results = [await self._restore_latest(one) for one in choices]
         restored = [one for one in results if isinstance(one, Restored)]
         for one in restored:
             if not any(one.digest in other.states for other in [*self.clusters, *self.replaced]):

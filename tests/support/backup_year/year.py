@@ -340,7 +340,9 @@ class Year:
         await judge.check_latest()
 
     async def _delete_files_of(self, cluster: Cluster) -> None:
-        files = [one for one in self.bucket.files_of(cluster) if not self.judge.production.owns(one)]
+        files = [
+            one for one in self.bucket.files_of(cluster) if not self.judge.production.owns(one)
+        ]
         await self._wait(max([0, *[one.locked_until_ms - self.world.now_ms for one in files]]))
         self.world.note(f"the operator deletes the files of {cluster}")
         for file in files:
