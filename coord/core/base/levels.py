@@ -355,3 +355,5 @@ BACKUP_BRANCHES_LEVEL: Final = 14
 """The cluster records which leaders wrote its backups, and their files name them."""
 IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
+PURGED_BUDGETS_LEVEL: Final = 14
+"""The cluster deletes what a purged workflow has spent of its budget."""

@@ -6,7 +6,7 @@ import argparse
 import sys
 from collections import Counter
 
-from tests.support.backup_year.world import Violation
+from tests.support.backup_year.world import BrokenRuleError
 from tests.support.backup_year.year import live_a_year
 
 
@@ -23,7 +23,7 @@ def main() -> int:
         try:
             reached += live_a_year(seed, diary=diary).reached
             verdict = "ok"
-        except Violation as violation:
+        except BrokenRuleError as violation:
             failures += 1
             verdict = f"{diary[-1][:14]}: {violation}"
         print(*(diary if options.diary else ()), f"seed {seed}: {verdict}", sep="\n", flush=True)

@@ -55,6 +55,11 @@ class Bucket:
         self.current_secret = 0  # in the credentials file of every node
         self.upload_ids = map(str, itertools.count())
 
+    def new_client(self) -> tuple[Client, Client]:
+        """Stands for the function that opens boto3's client and its credentials."""
+        client = Client(self)
+        return client, client
+
     def files_of(self, cluster: Cluster) -> list[File]:
         """Return the files that a cluster wrote, in that order."""
         return [one for one in self.files.values() if one.writer is cluster]

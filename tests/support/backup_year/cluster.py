@@ -27,7 +27,15 @@ from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.state_copy import Pace
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.pb import etcd_rpc_pb2
-from coord.replication.port import AppliedEntry, Member, NotLeaderError, ReplicaStatus, Role
+from coord.replication.port import (
+    CLOCK_ALARM,
+    AppliedEntry,
+    Member,
+    NotLeaderError,
+    ReplicaStatus,
+    ReplicationError,
+    Role,
+)
 from tests.support.backup_year.world import (
     DESTINATION,
     HOUR_MS,
@@ -173,8 +181,10 @@ class Node:
 
     def status(self) -> ReplicaStatus:
         at, first = self.applied_index, self.cluster.log[0].at
+        alarms = (CLOCK_ALARM,) if self.clock.correction_ms() else ()
+        indexes = at, at, at, at, first, first
         return ReplicaStatus(
-            self.node_id, self._role, self._term, None, at, at, at, at, first, first, None, _MEMBERS
+            self.node_id, self._role, self._term, None, *indexes, None, _MEMBERS, alarms=alarms
         )
 
     async def read_barrier(self) -> int:
@@ -195,6 +205,8 @@ class Node:
 
     async def transfer_leadership(self, target: str | None = None) -> None:
         await self.read_barrier()
+        if self.node_id not in self.cluster.clock_errors_ms and self._world.chance(0.9):
+            raise ReplicationError("no node took over")  # hourly elections would cost too much
         self._world.reach("a leader hands over because of its clock")
         self.cluster.elect(target, is_drawn=False)
         self.become(Role.FOLLOWER)

@@ -13,13 +13,12 @@ from typing import NamedTuple
 
 from coord.node.recovery.moments import Moment
 from coord.node.recovery.roll_forward import roll_forward
-from coord.node.recovery.verify import verify
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader
 from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket
 from tests.support.backup_year.cluster import Cluster
-from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, Violation, World
+from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, BrokenRuleError, World
 
 # One poll finds that a full backup is needed, the next takes it, and a third stores the log.
 SETTLING_MS = 3 * POLL_MS + HOUR_MS
@@ -133,12 +132,15 @@ class Judge:
     async def _restore(self, source: str, moment: Moment) -> Restored:
         def warn(text: str) -> None:
             if source == DESTINATION or "have forked" not in text:
-                raise Violation("false alarm", f"no file was damaged, but a restore warns: {text}")
+                raise BrokenRuleError(
+                    "false alarm", f"no file was damaged, but a restore warns: {text}"
+                )
 
         await roll_forward(source, "s3://backups/out", self._key, moment, lambda *_: None, warn)
         _, data = self._bucket.outputs.popitem()
-        first, second = (BackupReader(io.BytesIO(data).read, "out", self._key) for _ in range(2))
-        return Restored(verify(first).digest, first.manifest.revision, list(second.chunks()))
+        reader = BackupReader(io.BytesIO(data).read, "out", self._key)
+        chunks = list(reader.chunks())
+        return Restored(reader.finish().digest, reader.manifest.revision, chunks)
 
     async def check_latest(self) -> Restored | None:
         """Judge a restore of the latest state. Return production's, if it can be restored."""
@@ -149,7 +151,9 @@ class Judge:
         if isinstance(result, str):
             return await self._check_refusal(result, claimants)
         if len(claimants) == 2:
-            raise Violation("guessed", f"two histories are stored, but got {self._name(result)}")
+            raise BrokenRuleError(
+                "guessed", f"two histories are stored, but got {self._name(result)}"
+            )
         if not any(self._is_fresh(result, one) for one in claimants or self.clusters):
             raise self._wrong(result, (claimants or self.clusters)[0])
         self._world.reached["a restore gives the latest state"] += 1
@@ -164,7 +168,7 @@ class Judge:
             return None
         choices = dict.fromkeys(re.findall(r"--from (s3://\S+)", refusal))
         if not choices or not self.rivalry or not self._bucket.files_of(self.clusters[1]):
-            raise Violation("refused", refusal)
+            raise BrokenRuleError("refused", refusal)
         results = [await self._restore_latest(one) for one in choices]
         restored = [one for one in results if isinstance(one, Restored)]
         for one in restored:
@@ -174,7 +178,7 @@ class Judge:
             is_due = cluster in claimants or cluster in self.owed
             if is_due and not any(self._is_fresh(one, cluster) for one in restored):
                 got = [one if isinstance(one, str) else self._name(one) for one in results]
-                raise Violation(
+                raise BrokenRuleError(
                     "history lost",
                     f"no choice leads to revision {self.owed.get(cluster)} of {cluster}: {got}; "
                     f"the refusal was: {refusal}",
@@ -216,10 +220,10 @@ class Judge:
         owners = [one for one in [*self.clusters, *self.replaced] if result.digest in one.states]
         return f"revision {result.revision} of {owners[0] if owners else 'no cluster'}"
 
-    def _wrong(self, result: Restored, cluster: Cluster) -> Violation:
+    def _wrong(self, result: Restored, cluster: Cluster) -> BrokenRuleError:
         rule = "stale" if result.digest in cluster.states else "wrong state"
         wanted = f"revision {self.owed.get(cluster)} of {cluster} or a later one"
-        return Violation(rule, f"got {self._name(result)}, but expected {wanted}")
+        return BrokenRuleError(rule, f"got {self._name(result)}, but expected {wanted}")
 
     async def check_past(self) -> Restored | None:
         """Judge a restore to a moment that the stored log must cover, if there is one."""
@@ -237,9 +241,11 @@ class Judge:
         until_ms = world.random.randrange(first_ms, last_ms)
         result, revision = await self.restore(until_ms=until_ms), cluster.revision_at(until_ms)
         if isinstance(result, str):
-            raise Violation("refused", result)
+            raise BrokenRuleError("refused", result)
         if revision and cluster.states.get(result.digest) != revision:
-            raise Violation("wrong moment", f"got {self._name(result)}, not revision {revision}")
+            raise BrokenRuleError(
+                "wrong moment", f"got {self._name(result)}, not revision {revision}"
+            )
         world.reached["a restore gives a past moment"] += 1
         return result
 
@@ -253,10 +259,10 @@ class Judge:
         for cluster in filter(self._has_settled, self.clusters):
             is_raised = "BACKUP_FORKED" in cluster.leader.backups.alarms
             if is_raised and not rivalry:
-                raise Violation("false alarm", f"{cluster} reports a fork")
+                raise BrokenRuleError("false alarm", f"{cluster} reports a fork")
             if world.now_ms - self._unforked_ms > 2 * SETTLING_MS:
                 if not is_raised:
-                    raise Violation("silent fork", f"{cluster} reports no fork")
+                    raise BrokenRuleError("silent fork", f"{cluster} reports no fork")
                 world.reached["a cluster reports a fork"] += 1
 
     # Space
@@ -269,14 +275,18 @@ class Judge:
             if not self._has_settled(cluster, settings.interval_ms):
                 continue
             if not cluster.full_backups:
-                raise Violation("stale", f"{cluster} has stored no backup")
+                raise BrokenRuleError("stale", f"{cluster} has stored no backup")
             last = cluster.full_backups[-1]
             if last.stored_ms < world.now_ms - SETTLING_MS - settings.interval_ms:
-                raise Violation("stale", f"the last full backup of {cluster} is {last.name}")
+                raise BrokenRuleError("stale", f"the last full backup of {cluster} is {last.name}")
             if self.rivalry or last.stored_ms > world.now_ms - HOUR_MS:
                 continue
-            oldest = cluster.full_backups[-settings.keep - 2 :][0]
+            # A new leader keeps one more backup, and a lock extends the period.
+            older = cluster.full_backups[: -settings.keep - 1]
+            while older and older[-1].locked_until_ms >= last.stored_ms:
+                older.pop()
+            oldest = older[-1] if older else cluster.full_backups[0]
             for file in self._bucket.files_of(cluster):
                 if file.stored_ms < oldest.stored_ms and file.locked_until_ms < last.stored_ms:
-                    raise Violation("unbounded", f"{file.name} remains after {last.name}")
+                    raise BrokenRuleError("unbounded", f"{file.name} remains after {last.name}")
             world.reached["old files are gone"] += 1

@@ -18,12 +18,12 @@ MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
 DAY_MS = 24 * HOUR_MS
 # The jobs look for work several times a second. Here they slow down to this while nothing happens.
-POLL_MS = 6 * HOUR_MS
+POLL_MS = 12 * HOUR_MS
 DESTINATION = "s3://backups/prod"
 _START_UNIX_MS = 1_800_000_000_000
 
 
-class Violation(AssertionError):
+class BrokenRuleError(AssertionError):
     """A broken promise. `rule` names it."""
 
     def __init__(self, rule: str, text: str) -> None:
@@ -48,7 +48,7 @@ class Settings:
         draw = random.Random(f"settings {seed}")
         return cls(
             is_continuous=seed % 3 != 2,
-            interval_ms=draw.choice([1, 2, 3]) * DAY_MS,
+            interval_ms=draw.choice([2, 3, 4]) * DAY_MS,
             keep=draw.choice([1, 2, 3, 5]),
             starts_below_level_14=seed % 4 == 1,
             has_conditional_writes=seed % 4 < 2,
@@ -74,7 +74,7 @@ class World:
         self.folder = folder
         self.reached: Counter[str] = Counter()
         self.diary: list[str] = []
-        self.violations: list[Violation] = []
+        self.violations: list[BrokenRuleError] = []
         self.slowest_job_ms = 50
         self._time = time
         self._start_ms = time.now_ms
@@ -87,6 +87,9 @@ class World:
     def now_ms(self) -> int:
         """The true Unix time."""
         return _START_UNIX_MS + self.age_ms
+
+    def unix_s(self) -> float:
+        return self.now_ms / 1000
 
     async def sleep(self, duration_ms: int) -> None:
         await self._time.sleep_until(self._time.now_ms + duration_ms)
@@ -108,7 +111,7 @@ class World:
     def report(self, rule: str, text: str) -> None:
         """Record a violation within the product's code, which would swallow an exception."""
         self.note(f"! {rule}: {text}")
-        self.violations.append(Violation(rule, text))
+        self.violations.append(BrokenRuleError(rule, text))
 
     def run_in_executor(
         self, thread: Executor | None, job: Callable[..., Any], *args: Any

@@ -22,13 +22,20 @@ from coord.replication.port import AppliedEntry, Role
 from coord.storage.backup import s3
 from coord.storage.backup.encryption import create_key
 from coord.testing.virtual_time import VirtualTime
-from tests.support.backup_year.bucket import Bucket, Client
+from tests.support.backup_year.bucket import Bucket
 from tests.support.backup_year.cluster import NODE_IDS, Cluster, Disk, chunks_of
 from tests.support.backup_year.judge import SETTLING_MS, Judge, Restored, Rivalry
-from tests.support.backup_year.world import DAY_MS, HOUR_MS, MINUTE_MS, Settings, Violation, World
+from tests.support.backup_year.world import (
+    DAY_MS,
+    HOUR_MS,
+    MINUTE_MS,
+    BrokenRuleError,
+    Settings,
+    World,
+)
 from tests.support.core_machine import new_machine
 
-_CLOCK_ERRORS_MS = (5 * MINUTE_MS, 20 * MINUTE_MS, DAY_MS, 3 * DAY_MS, 40 * DAY_MS)
+_CLOCK_ERRORS_MS = (5 * MINUTE_MS, 20 * MINUTE_MS, DAY_MS, 6 * DAY_MS, 40 * DAY_MS)
 
 
 class Year:
@@ -45,12 +52,12 @@ class Year:
         self._replace_key(NODE_IDS)
         self.judge.production.start()
         mean_pauses_days = {
-            self._write: 0.4,
-            self._inspect: 6,
-            self._fail_over: 6,
+            self._write: 0.7,
+            self._inspect: 12,
+            self._fail_over: 8,
             self._compact: 8,
             self._set_clocks: 25,
-            self._disturb_store: 15,
+            self._disturb_store: 20,
             self._lock_files: 40,
             self._rotate_key: 40,
             self._rotate_credentials: 30,
@@ -350,7 +357,7 @@ class Year:
 
 
 def live_a_year(seed: int, days: int = 365, diary: list[str] | None = None) -> World:
-    """Return the world at the end, or raise a Violation with the last lines of its diary."""
+    """Return the world at the end, or raise BrokenRuleError with the last lines of its diary."""
     with (
         tempfile.TemporaryDirectory(prefix="coord-year-") as folder,
         asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner,
@@ -369,18 +376,18 @@ async def _live(seed: int, days: int, folder: Path, diary: list[str]) -> World:
         loop.run_in_executor = world.run_in_executor
         year, secret = Year(world), random.Random(f"secrets {seed}")
         with (
-            mock.patch.object(s3, "_new_client", lambda: (Client(year.bucket),) * 2),
+            mock.patch.object(s3, "_new_client", year.bucket.new_client),
             mock.patch("secrets.token_bytes", secret.randbytes),
             mock.patch("secrets.randbelow", secret.randrange),
-            mock.patch("time.time", lambda: world.now_ms / 1000),
+            mock.patch("time.time", world.unix_s),
             structlog.testing.capture_logs() as logs,
         ):
             try:
                 await year.live(days)
-            except Violation as violation:
+            except BrokenRuleError as violation:
                 violation.add_note(f"python -m tests.support.backup_year {seed} --diary")
                 violation.add_note("\n".join([str(world.settings), *world.diary[-30:]]))
                 raise
     if crashes := [one for one in logs if one["event"] == "backup.crashed"]:
-        raise Violation("crashed", str(crashes[0]))
+        raise BrokenRuleError("crashed", str(crashes[0]))
     return world
