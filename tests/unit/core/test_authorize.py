@@ -137,6 +137,7 @@ def test_every_action_is_a_method() -> None:
         "leave the queue of a lock",
         "fire schedule",
         "backup schedule",
+        "backup branch",
         "supply",
         "evict runs",
         "seal journals",
