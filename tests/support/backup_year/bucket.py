@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from botocore.exceptions import ClientError, EndpointConnectionError
 
 from coord.storage.backup.format import read_header
+from coord.storage.backup.pieces import pieces_among
 from tests.support.backup_year.world import MINUTE_MS, World, current_node
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ class File:
     revision: int
     has_wrong_date: bool
     key_id: str
+    last_index: int
 
     @property
     def is_full_backup(self) -> bool:
@@ -70,9 +72,18 @@ class Bucket:
         if (old := self.files.pop(name, None)) and old.writer is not writer:
             world.report("overwritten", f"{writer} replaced {name} of {old.writer}")
         revision = manifest.revision if manifest.applied_index else 0
+        last_index = manifest.applied_index or pieces_among([name])[0].last
         is_wrong = writer.clock_was_wrong_ms > now_ms - 2 * world.settings.interval_ms
         file = File(
-            name, data, writer, now_ms, now_ms + self.lock_ms, revision, is_wrong, header.key_id
+            name,
+            data,
+            writer,
+            now_ms,
+            now_ms + self.lock_ms,
+            revision,
+            is_wrong,
+            header.key_id,
+            last_index,
         )
         self.files[name] = file
         writer.stored(file)

@@ -12,14 +12,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from coord.core.base.refusal import Rejected
-from coord.core.machine import Machine
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import store_of
 from coord.node.codec.envelope import EnvelopeItem, encode_envelope
 from coord.node.codec.kinds import CommandKind
-from coord.node.codec.snapshot import SnapshotEncoder
 from coord.node.config import ServerConfig
 from coord.node.runtime.backup_activity import BackupActivity
 from coord.node.runtime.cluster_clock import ClusterClock
@@ -36,6 +34,7 @@ from coord.replication.port import (
     ReplicationError,
     Role,
 )
+from tests.support.backup_files import chunks_of
 from tests.support.backup_year.world import (
     DESTINATION,
     HOUR_MS,
@@ -43,6 +42,7 @@ from tests.support.backup_year.world import (
     Thread,
     World,
     current_node,
+    current_random,
 )
 
 if TYPE_CHECKING:
@@ -72,10 +72,6 @@ class Disk:
     taken_ms: int = 0
     states: tuple[tuple[str, int], ...] = ()
     writes: tuple[Write, ...] = ()
-
-
-def chunks_of(machine: Machine) -> list[bytes]:
-    return list(iter(SnapshotEncoder(machine.freeze()).next_chunk, None))
 
 
 class _SlowPolling(LeaderView):
@@ -111,6 +107,7 @@ class Node:
         self.leadership = _SlowPolling(self)
         context = contextvars.copy_context()
         context.run(current_node.set, self)
+        context.run(current_random.set, self._world.noise)
         self._jobs = context.run(self._start_jobs)
 
     def __str__(self) -> str:
@@ -235,30 +232,24 @@ class Cluster:
         self.states = dict(disk.states)
         self.writes = list(disk.writes)
         self.full_backups: list[File] = []
-        self.first_stored_ms = 0
         self.undisturbed_ms = world.now_ms
         self._chunks = disk.chunks
 
     def __str__(self) -> str:
         return self.name
 
-    @property
-    def revision(self) -> int:
-        return self.revision_at(self.world.now_ms)
-
     def revision_at(self, at_ms: int) -> int:
         """Return the revision of the last write that was acknowledged by then."""
         return next((one.revision for one in reversed(self.writes) if one.at_ms <= at_ms), 0)
 
     def stored(self, file: File) -> None:
-        self.first_stored_ms = self.first_stored_ms or file.stored_ms
         if file.is_full_backup:
             self.full_backups.append(file)
 
     def owns(self, file: File) -> bool:
-        """Return whether this cluster wrote a file, or did so before its disk was copied."""
+        """Return whether this cluster wrote a file, or had its content when its disk was copied."""
         origin = self.disk.origin
-        is_inherited = origin and file.stored_ms <= self.disk.taken_ms and origin.owns(file)
+        is_inherited = origin and file.last_index <= self.disk.log[-1].at and origin.owns(file)
         return file.writer is self or bool(is_inherited)
 
     def disturb(self) -> None:

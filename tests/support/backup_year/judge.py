@@ -279,14 +279,18 @@ class Judge:
             last = cluster.full_backups[-1]
             if last.stored_ms < world.now_ms - SETTLING_MS - settings.interval_ms:
                 raise BrokenRuleError("stale", f"the last full backup of {cluster} is {last.name}")
-            if self.rivalry or last.stored_ms > world.now_ms - HOUR_MS:
+            if last.stored_ms > world.now_ms - HOUR_MS:
                 continue
             # A new leader keeps one more backup, and a lock extends the period.
             older = cluster.full_backups[: -settings.keep - 1]
             while older and older[-1].locked_until_ms >= last.stored_ms:
                 older.pop()
-            oldest = older[-1] if older else cluster.full_backups[0]
-            for file in self._bucket.files_of(cluster):
-                if file.stored_ms < oldest.stored_ms and file.locked_until_ms < last.stored_ms:
+            if not older:
+                continue
+            for file in self._bucket.files.values():
+                is_expired = (
+                    file.stored_ms < older[-1].stored_ms and file.locked_until_ms < last.stored_ms
+                )
+                if is_expired and [one for one in self.clusters if one.owns(file)] == [cluster]:
                     raise BrokenRuleError("unbounded", f"{file.name} remains after {last.name}")
             world.reached["old files are gone"] += 1

@@ -10,9 +10,11 @@ from concurrent.futures import Executor
 from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from coord.testing.virtual_time import VirtualTime
+
+T = TypeVar("T")
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
@@ -65,11 +67,16 @@ class Thread(Executor):
 
 current_node: ContextVar[Any] = ContextVar("current_node", default=None)
 """The node whose code runs, or None for the operator's commands."""
+current_random: ContextVar[random.Random] = ContextVar("current_random")
+"""Each kind of event has its own numbers, and the nodes draw from `World.noise`. So a seed keeps
+its events when the product makes one more request."""
 
 
 class World:
     def __init__(self, seed: int, settings: Settings, time: VirtualTime, folder: Path) -> None:
-        self.random = random.Random(seed)
+        self.seed = seed
+        self.noise = random.Random(f"noise {seed}")
+        self._decks: dict[tuple[Any, ...], list[Any]] = {}
         self.settings = settings
         self.folder = folder
         self.reached: Counter[str] = Counter()
@@ -78,6 +85,17 @@ class World:
         self.slowest_job_ms = 50
         self._time = time
         self._start_ms = time.now_ms
+
+    @property
+    def random(self) -> random.Random:
+        return current_random.get(self.noise)
+
+    def deal(self, *choices: T) -> T:
+        """Draw without replacement, so that every choice comes up soon."""
+        deck = self._decks.setdefault(choices, [])
+        if not deck:
+            deck += self.random.sample(choices, len(choices))
+        return deck.pop()
 
     @property
     def age_ms(self) -> int:

@@ -13,6 +13,7 @@ from unittest import mock
 
 import structlog
 
+from coord.core.backups.commands import MAX_BRANCHES
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.cluster.hold import RESTORED
 from coord.node.codec.kinds import CommandKind
@@ -22,8 +23,9 @@ from coord.replication.port import AppliedEntry, Role
 from coord.storage.backup import s3
 from coord.storage.backup.encryption import create_key
 from coord.testing.virtual_time import VirtualTime
+from tests.support.backup_files import chunks_of
 from tests.support.backup_year.bucket import Bucket
-from tests.support.backup_year.cluster import NODE_IDS, Cluster, Disk, chunks_of
+from tests.support.backup_year.cluster import NODE_IDS, Cluster, Disk
 from tests.support.backup_year.judge import SETTLING_MS, Judge, Restored, Rivalry
 from tests.support.backup_year.world import (
     DAY_MS,
@@ -32,6 +34,7 @@ from tests.support.backup_year.world import (
     BrokenRuleError,
     Settings,
     World,
+    current_random,
 )
 from tests.support.core_machine import new_machine
 
@@ -55,13 +58,14 @@ class Year:
             self._write: 0.7,
             self._inspect: 12,
             self._fail_over: 8,
+            self._flap: 300,
             self._compact: 8,
             self._set_clocks: 25,
             self._disturb_store: 20,
             self._lock_files: 40,
             self._rotate_key: 40,
             self._rotate_credentials: 30,
-            self._change_clusters: 14,
+            self._change_clusters: 10,
         }
         tasks = [asyncio.create_task(self._repeat(*one)) for one in mean_pauses_days.items()]
         tasks.append(asyncio.create_task(self.world.sleep(days * DAY_MS)))
@@ -78,6 +82,7 @@ class Year:
                 await cluster.stop(crash=True)
 
     async def _repeat(self, event: Callable[[], Awaitable[None]], mean_pause_days: float) -> None:
+        current_random.set(random.Random(f"{event.__name__} {self.world.seed}"))
         while True:
             await self._wait(round(self.world.random.expovariate(1 / mean_pause_days) * DAY_MS))
             await event()
@@ -119,8 +124,8 @@ class Year:
             cluster = world.random.choice(self._leading())
             old = cluster.leader
             cluster.write()
-            kind = world.random.choice(
-                ["handover", "partition", "crash", "aimed crash", "restart", "power cut"]
+            kind = world.deal(
+                "handover", "partition", "crash", "aimed crash", "restart", "power cut"
             )
             world.reach(f"failover: {kind}", cluster)
             if kind in ("handover", "partition"):
@@ -148,11 +153,22 @@ class Year:
             await self._wait_between(1, MINUTE_MS)
             await self.judge.check_latest()
 
+    async def _flap(self) -> None:
+        """More leaders follow each other than a backup's header can list."""
+        async with self._busy:
+            for cluster in self._leading()[:1]:
+                self.world.reach("over a hundred elections in a row", cluster)
+                for _ in range(MAX_BRANCHES + 10):
+                    old = cluster.leader
+                    cluster.elect()
+                    old.become(Role.FOLLOWER)
+                    await self._wait(300)
+
     async def _set_clocks(self) -> None:
         world = self.world
         cluster = world.random.choice(self.judge.clusters)
-        error_ms = world.random.choice(_CLOCK_ERRORS_MS) * world.random.choice([-1, 1])
-        if cluster.leader and world.chance(0.3):
+        error_ms = world.deal(*_CLOCK_ERRORS_MS) * world.deal(-1, 1)
+        if world.deal("leader", "all", "all") == "leader" and cluster.leader:
             world.reach("the leader's clock is wrong", f"{cluster} {error_ms / DAY_MS:.3f} days")
             cluster.clock_errors_ms[cluster.leader.node_id] = error_ms
         else:
@@ -172,7 +188,7 @@ class Year:
 
     async def _disturb_store(self) -> None:
         world, bucket = self.world, self.bucket
-        kind = world.random.choice(["down", "unreliable", "slow"])
+        kind = world.deal("down", "unreliable", "slow")
         world.reach(f"the store is {kind}")
         if kind == "slow":
             world.slowest_job_ms = 10 * MINUTE_MS
@@ -186,7 +202,7 @@ class Year:
     async def _lock_files(self) -> None:
         world, bucket = self.world, self.bucket
         lock_ms = world.between(3 * DAY_MS, 20 * DAY_MS)
-        if bucket.files and world.chance(0.5):
+        if world.deal("one", "new") == "one" and bucket.files:
             file = world.random.choice(list(bucket.files.values()))
             world.reach("one file is locked", file.name)
             file.locked_until_ms = max(file.locked_until_ms, world.now_ms + 2 * lock_ms)
@@ -254,8 +270,8 @@ class Year:
         if self._level < HIGHEST_LEVEL:
             await self._upgrade()
         elif self.judge.production in self.judge.owed:
-            events = [self._lose_production, self._copy_disk, self._restore_for_drill]
-            await self.world.random.choices([*events, self._found_again], [3, 4, 2, 1])[0]()
+            common = [self._lose_production, self._copy_disk] * 2
+            await self.world.deal(*common, self._restore_for_drill, self._found_again)()
 
     async def _upgrade(self) -> None:
         await self._wait(30 * DAY_MS)
@@ -279,7 +295,7 @@ class Year:
             await self._resume(judge.production)
         await self._wait_between(HOUR_MS, 4 * DAY_MS)
         await judge.check_latest()
-        if world.chance(0.3):
+        if world.deal("starts again", "stays down") == "starts again":
             world.reach("a replaced cluster starts again")
             async with self._busy:
                 judge.rivalry = Rivalry(judge.replaced.pop(), judge.production)
@@ -293,14 +309,13 @@ class Year:
         world, judge, original = self.world, self.judge, self.judge.production
         async with self._busy:
             disk = original.copy_disk()
-        if world.chance(0.7):
-            await self._wait_between(HOUR_MS, 15 * DAY_MS)
+        await self._wait(world.deal(0, HOUR_MS, 3 * DAY_MS, 20 * DAY_MS))
         async with self._busy:
             copy = self._cluster("copy", disk)
             judge.rivalry = Rivalry(original, copy)
             is_pruned = all(one.stored_ms > disk.taken_ms for one in self.bucket.files_of(original))
             world.reach("a copy starts" + (" after all its files were pruned" if is_pruned else ""))
-            if world.chance(0.25):
+            if world.deal("rollback", "drill", "drill") == "rollback":
                 world.reach("production is rolled back to the copy")
                 await original.stop(crash=True)
                 judge.production = copy

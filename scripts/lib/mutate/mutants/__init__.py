@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     adapters,
     agent_runs,
+    backup_year,
     backups,
     blobs,
     boards,
@@ -64,6 +65,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *adapters.MUTANTS,
     *value_store.MUTANTS,
     *backups.MUTANTS,
+    *backup_year.MUTANTS,
     *waits.MUTANTS,
     *topics.MUTANTS,
     *events.MUTANTS,

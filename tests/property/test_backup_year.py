@@ -1,0 +1,83 @@
+"""A year of backups, with every trouble at once: see `tests.support.backup_year`."""
+
+from __future__ import annotations
+
+import importlib
+from collections import Counter
+from functools import cache
+from pathlib import Path
+from types import CodeType
+
+import pytest
+
+from scripts.lib.mutate.mutant import Mutant
+from scripts.lib.mutate.mutants.backup_year import MUTANTS
+from tests.support.backup_year.world import BrokenRuleError
+from tests.support.backup_year.year import live_a_year
+
+pytestmark = pytest.mark.slow
+ROOT = Path(__file__).resolve().parents[2]
+SEEDS = range(4)
+SITUATIONS = [
+]
+PLANTED_IN_CI = ("restore-guesses-between-histories", "rotated-credentials-stop-the-backups")
+
+
+@cache
+def reached_in(seed: int) -> Counter[str]:
+    return live_a_year(seed).reached
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_year_of_backups(seed):
+    assert reached_in(seed)["a restore gives the latest state"] >= 12
+
+
+def test_the_years_reach_the_rare_situations():
+    reached = sum(map(reached_in, SEEDS), Counter())
+    assert [one for one in SITUATIONS if not reached[one]] == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(SEEDS.stop, 100))
+def test_more_years(seed):
+    live_a_year(seed)
+
+
+def test_a_seed_always_has_the_same_history():
+    first, second = [], []
+    live_a_year(0, days=20, diary=first)
+    live_a_year(0, days=20, diary=second)
+    assert first == second != []
+
+
+def plant(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give the function that a mutant changes its faulty code."""
+
+    def parts(code: CodeType) -> list[CodeType]:
+        return [one for one in code.co_consts if isinstance(one, CodeType)]
+
+    def replace(owner: object, sound: CodeType, faulty: CodeType) -> None:
+        (new,) = (b for a, b in zip(parts(sound), parts(faulty), strict=True) if a != b)
+        target = getattr(owner, new.co_name)
+        if isinstance(target, type):
+            replace(target, parts(sound)[parts(faulty).index(new)], new)
+        else:
+            monkeypatch.setattr(target, "__code__", new)
+
+    module = importlib.import_module(mutant.path.removesuffix(".py").replace("/", "."))
+    source = (ROOT / mutant.path).read_text(encoding="utf-8")
+    replace(module, *[compile(one, mutant.path, "exec") for one in (source, mutant.check(ROOT))])
+
+
+@pytest.mark.parametrize(
+    "mutant",
+    [
+        pytest.param(one, id=one.name, marks=() if one.name in PLANTED_IN_CI else pytest.mark.long)
+        for one in MUTANTS
+    ],
+)
+def test_a_planted_bug_is_caught(mutant, monkeypatch):
+    plant(mutant, monkeypatch)
+    with pytest.raises(BrokenRuleError):
+        list(map(live_a_year, SEEDS))
