@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import os
 import shutil
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -12,8 +14,9 @@ import pytest
 from coord.core.machine import Machine
 from coord.node.recovery.moments import iso_time
 from coord.storage.backup.encryption import create_key
+from coord.storage.backup.format import BackupWriter, read_header
 from coord.storage.backup.listing import list_backups
-from tests.support.backups import verified
+from tests.support.backups import reader_of, verified
 from tests.support.cli import Cli
 from tests.support.continuous_backups import BackedUpNodes
 from tests.support.history import finish
@@ -201,3 +204,34 @@ def test_the_companion_files_of_macos_change_nothing(cli, stopped):
 
 def test_a_piece_is_no_backup(cli):
     assert "--from" in cli("backup", "verify", f"place/{period().pieces[0].name}").err
+
+
+def encrypt(path, key):
+    data = path.read_bytes()
+    reader, ancestry = reader_of(data), read_header(io.BytesIO(data).read, "b").ancestry
+    with path.open("wb") as file:
+        writer = BackupWriter(file.write, reader.manifest, key, ancestry)
+        for chunk in reader.chunks():
+            writer.add_chunk(chunk)
+        for value in reader.values():
+            writer.add_value(*value)
+        for item in reader.history():
+            writer.add_history(item)
+        writer.finish(reader.finish().digest)
+
+
+def test_the_last_backup_has_a_newer_key_than_the_log_after_it(cli, stopped):
+    old, new = create_key("old"), create_key("new")
+    *earlier, last = period().backups
+    for path in list(Path("place").iterdir()):
+        encrypt(path, new if path.name == last else old)
+    result = create(cli, "--key-file", "old", "-o", "json")
+    assert verified(result.json["path"], old).digest == last_state(stopped).digest
+    for name in earlier:
+        Path("place", name).unlink()
+    result = create(cli, "--key-file", "new")
+    assert result.code == 1
+    assert f"encrypted with key {old.id}" in result.err
+    until = result.err.split("pass --until ")[1].split()[0]
+    result = create(cli, "--key-file", "new", "--until", until, "-o", "json")
+    assert result.json["applied_index"] >= period().backups[last].manifest.applied_index
