@@ -13,6 +13,7 @@ import structlog
 from google.protobuf.message import Message
 
 from coord.common.records import dataclass
+from coord.core.backups.commands import MAX_BRANCHES
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUP_BRANCHES_LEVEL
 from coord.core.cluster.hold import revision_after_restore
@@ -119,7 +120,13 @@ class BackupHistory:
         self._watch_at = asyncio.get_running_loop().time() + _WATCH_S + files * _WATCH_S_PER_FILE
         if to_write and ancestry.branch:
             if backups_of(backend.state).branches.current != ancestry.branch:
-                await _switch(backend, term, ancestry.branch, is_forked=bool(others))
+                is_complete = series not in map(series_of, listing.unreadable)
+                floor = await self._store.in_thread(
+                    lambda: ancestry.next_floor(
+                        stored.positions(), MAX_BRANCHES, is_complete=is_complete
+                    )
+                )
+                await _switch(backend, term, ancestry.branch, floor)
             await _confirm(backend, term)
             # The other kind of backup may have begun the branch first.
             ancestry = self._ancestry_in_state(term, applied)
@@ -210,7 +217,7 @@ async def end_previous_branch(backend: Backend) -> None:
     branches, term = backups_of(backend.state).branches, backend.leadership.term
     # A restore is about to clear the branches of the old cluster.
     if branches.current and branches.term < term and not backend.state.ctx.restoring:
-        await _switch(backend, term, "", is_forked=False)
+        await _switch(backend, term, "")
 
 
 async def submit(backend: Backend, kind: BackupKind, request: Message) -> None:
@@ -221,7 +228,7 @@ async def submit(backend: Backend, kind: BackupKind, request: Message) -> None:
     accepted(await backend.proposer.submit(kind, raw, decode(kind, raw)))
 
 
-async def _switch(backend: Backend, term: int, branch: str, *, is_forked: bool) -> None:
+async def _switch(backend: Backend, term: int, branch: str, floor: int = 0) -> None:
     await _confirm(backend, term)
     previous, raft_log = backups_of(backend.state).branches, backend.replicator
     # Not the current index: a copy's own entries already follow the last one of that leader.
@@ -229,9 +236,7 @@ async def _switch(backend: Backend, term: int, branch: str, *, is_forked: bool) 
         end = raft_log.end_of_term(previous.term)
     else:
         end = _applied_index(backend)
-    request = pb.SwitchBackupBranchRequest(
-        branch=branch, term=term, previous_end=end, is_forked=is_forked
-    )
+    request = pb.SwitchBackupBranchRequest(branch=branch, term=term, previous_end=end, floor=floor)
     await submit(backend, BackupKind.SWITCH_BACKUP_BRANCH, request)
 
 

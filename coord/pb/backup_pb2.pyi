@@ -105,15 +105,15 @@ class AdvanceBackupScheduleRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., series: _Optional[str] = ..., slot_unix_ms: _Optional[int] = ...) -> None: ...
 
 class SwitchBackupBranchRequest(_message.Message):
-    __slots__ = ("header", "branch", "term", "previous_end", "is_forked")
+    __slots__ = ("header", "branch", "term", "previous_end", "floor")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_END_FIELD_NUMBER: _ClassVar[int]
-    IS_FORKED_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     branch: str
     term: int
     previous_end: int
-    is_forked: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., branch: _Optional[str] = ..., term: _Optional[int] = ..., previous_end: _Optional[int] = ..., is_forked: bool = ...) -> None: ...
+    floor: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., branch: _Optional[str] = ..., term: _Optional[int] = ..., previous_end: _Optional[int] = ..., floor: _Optional[int] = ...) -> None: ...

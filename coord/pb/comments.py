@@ -1169,7 +1169,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.SuspendResponse.ended": "The outcome of the wait. If absent, the task is suspended and the caller no longer holds it.",
     "coord.v1.SwitchBackupBranchRequest": "The log entry with which a leader ends its predecessor's branch of backups, and begins its own.",
     "coord.v1.SwitchBackupBranchRequest.branch": "Empty = begin none.",
-    "coord.v1.SwitchBackupBranchRequest.is_forked": "The destination has another history of this cluster.",
+    "coord.v1.SwitchBackupBranchRequest.floor": "Up to this index, a file of an unknown branch counts as one of an earlier leader.",
     "coord.v1.TakeLimitRequest.cost": "At least 1.",
     "coord.v1.TakeLimitRequest.for_request": "Asks to send a model request that costs at most `cost`. A hard budget admits it while some of its amount is neither spent nor reserved, and any other limit always does. The reservation is never charged: report the real cost before ReturnLimit. A task that suspends after a refusal without `wait_ms` resumes only when the budget has capacity.",
     "coord.v1.TakeLimitRequest.name": "The limit's name.",

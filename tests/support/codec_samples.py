@@ -502,9 +502,9 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.SWITCH_BACKUP_BRANCH: (
         backup_pb2.SwitchBackupBranchRequest(
-            header=HEADER, branch="b", term=2, previous_end=3, is_forked=True
+            header=HEADER, branch="b", term=2, previous_end=3, floor=1
         ),
-        SwitchBackupBranch("b", 2, 3, True),
+        SwitchBackupBranch("b", 2, 3, 1),
     ),
     K.BULK_TASKS: (
         bulk_pb2.BulkTasksRequest(

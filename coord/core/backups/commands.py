@@ -115,13 +115,13 @@ ADVANCE_BACKUP_SCHEDULE: Final = CommandSpec(
 @dataclass(slots=True)
 class SwitchBackupBranch:
     """End the current branch at the index `previous_end`, and begin `branch` unless it is empty.
-    Only the leader of `term` submits it, and the first branch of a term stays. `is_forked` means
-    that the destination has another history, whose files must never pass for earlier ones."""
+    Only the leader of `term` submits it, and the first branch of a term stays. `floor` comes
+    with a new branch: see `Branches`."""
 
     branch: str
     term: int
     previous_end: int
-    is_forked: bool
+    floor: int
 
 
 def _validate_switch(command: SwitchBackupBranch, level: int) -> Rejected | None:
@@ -134,10 +134,8 @@ def _switch(ctx: Context, table: Table[int, Backups], command: SwitchBackupBranc
     if command.term > term or (command.term == term and not current):
         if current or not ended:  # the first to end is "", that of the files from before the level
             ended = (*ended, (current, command.previous_end))
-        if command.branch:  # only then does the leader know `is_forked`
-            dropped, ended = ended[:-MAX_BRANCHES], ended[-MAX_BRANCHES:]
-            if dropped and not command.is_forked:
-                floor = dropped[-1][1]
+        if command.branch:  # only then has the leader listed the destination
+            floor, ended = command.floor, ended[-MAX_BRANCHES:]
         branches = Branches(command.branch, command.term, floor, ended)
         put_backups(table, last._replace(branches=branches))
     return Done(ctx.revision)

@@ -17,7 +17,8 @@ _FIRST_BRANCH_FIELD: Final = 5
 class Branches(NamedTuple):
     """The leaders that have written scheduled backups (`coord.storage.backup.ancestry`). `current`
     is the ID that the leader of `term` drew, or empty. `ended` has the ID and the last index of
-    earlier ones, oldest first, and `floor` the last index of those that no longer fit."""
+    earlier ones, oldest first, and `floor` the last index in the files of those that no longer
+    fit."""
 
     current: str = ""
     term: int = 0

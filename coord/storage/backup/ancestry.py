@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final
 
@@ -69,6 +69,17 @@ class Ancestry:
     def includes(self, file: Position) -> bool:
         """Return whether a file of the same series holds a part of this history."""
         return file.branch == self.branch or file.last <= self.ended.get(file.branch, self.floor)
+
+    def next_floor(self, files: Sequence[Position], kept: int, *, is_complete: bool) -> int:
+        """Return the lowest floor with which the last `kept` of `ended` still include this
+        history's part of `files`. A higher one would hide a copy of an old disk. Unless
+        `is_complete`, the series may have more files."""
+        recent = list(self.ended)[-kept:]
+        needed = [one.last for one in files if self.includes(one) and one.branch not in recent]
+        if not is_complete:
+            needed += [self.floor, *list(self.ended.values())[:-kept]]
+        foreign = [one.last - 1 for one in files if not self.includes(one)]
+        return max(0, min([max(needed, default=0), *foreign]))
 
     def to_object(self) -> dict[str, Any]:
         replaces = None if self.replaces is None else dict(self.replaces)

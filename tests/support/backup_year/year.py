@@ -58,7 +58,6 @@ class Year:
             self._write: 0.7,
             self._inspect: 12,
             self._fail_over: 8,
-            self._flap: 300,
             self._compact: 8,
             self._set_clocks: 25,
             self._disturb_store: 20,
@@ -153,16 +152,31 @@ class Year:
             await self._wait_between(1, MINUTE_MS)
             await self.judge.check_latest()
 
-    async def _flap(self) -> None:
-        """More leaders follow each other than a backup's header can list."""
+    async def _flap(self, elections: int) -> None:
         async with self._busy:
-            for cluster in self._leading()[:1]:
-                self.world.reach("over a hundred elections in a row", cluster)
-                for _ in range(MAX_BRANCHES + 10):
-                    old = cluster.leader
-                    cluster.elect()
-                    old.become(Role.FOLLOWER)
-                    await self._wait(300)
+            cluster = self.judge.production
+            for _ in range(elections):
+                old = cluster.leader
+                cluster.elect()
+                old.become(Role.FOLLOWER)
+                await self._wait(300)
+
+    async def _outlive_the_ancestry(self) -> None:
+        """Elect more leaders than a backup's header can list, and wait until their files are gone.
+        Until then, a copy of an older disk is a documented limit."""
+        world, cluster = self.world, self.judge.production
+        await self._flap(MAX_BRANCHES + 10)
+        await self.judge.check_latest()
+        ended_ms = world.now_ms
+        while any(
+            one.stored_ms < ended_ms for one in self.bucket.files.values() if cluster.owns(one)
+        ):
+            await self._wait(DAY_MS)
+        await self._flap(1)
+        while cluster.full_backups[-1].stored_ms < cluster.undisturbed_ms:
+            await self._wait(DAY_MS)
+        if world.settings.is_continuous:  # otherwise only a leader that takes a backup counts
+            world.reach("a disk is over a hundred elections old")
 
     async def _set_clocks(self) -> None:
         world = self.world
@@ -309,7 +323,10 @@ class Year:
         world, judge, original = self.world, self.judge, self.judge.production
         async with self._busy:
             disk = original.copy_disk()
-        await self._wait(world.deal(0, HOUR_MS, 3 * DAY_MS, 20 * DAY_MS))
+        if (age_ms := world.deal(0, HOUR_MS, 3 * DAY_MS, 20 * DAY_MS, None)) is None:
+            await self._outlive_the_ancestry()
+        else:
+            await self._wait(age_ms)
         async with self._busy:
             copy = self._cluster("copy", disk)
             judge.rivalry = Rivalry(original, copy)

@@ -46,9 +46,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "many-elections-hide-a-fork",
-        "coord/core/backups/commands.py",
-        "if dropped and not command.is_forked:",
-        "if dropped:",
+        "coord/storage/backup/ancestry.py",
+        "max(needed, default=0), *foreign]",
+        "max(needed, default=0)]",
         _TESTS.format("histories"),
     ),
     mutant(

@@ -55,9 +55,12 @@ class Cluster:
 
     def elect(self) -> None:
         self.term += 1
-        histories = list_backups(self.place).histories
-        is_forked = not all(self.has(one.tip.name) for one in histories)
-        command = SwitchBackupBranch(new_branch(), self.term, len(self.log), is_forked)
+        stored = list_backups(self.place).series.get(self.series_id)
+        ended = {**self.ancestry.ended, self.ancestry.branch: len(self.log)}
+        floor = Ancestry("next", ended, self.ancestry.floor).next_floor(
+            stored.positions() if stored else [], commands.MAX_BRANCHES, is_complete=True
+        )
+        command = SwitchBackupBranch(new_branch(), self.term, len(self.log), floor)
         self.machine.apply(Batch(0, 0, [Request(command)]))
         now = backups_of(self.machine.state).branches
         self.ancestry = Ancestry(now.current, dict(now.ended), now.floor)
@@ -194,10 +197,39 @@ def test_more_elections_than_the_ancestry_holds(cluster, monkeypatch, is_forked)
         assert choices(cluster.place) == {len(cluster.contents[other]), len(cluster.log)}
 
 
+def test_many_elections_do_not_hide_a_fork_within_the_forgotten_branches(cluster, monkeypatch):
+    monkeypatch.setattr(commands, "MAX_BRANCHES", 3)
+    cluster.back_up()
+    other = cluster.copy().back_up()
+    cluster.write(10)
+    cluster.back_up()
+    for _ in range(6):
+        cluster.elect()
+    cluster.back_up()
+    assert choices(cluster.place) >= {len(cluster.contents[other]), len(cluster.log)}
+
+
+def test_a_copy_from_before_all_remembered_branches_is_a_fork(cluster, monkeypatch):
+    monkeypatch.setattr(commands, "MAX_BRANCHES", 3)
+    cluster.back_up()
+    twin = cluster.copy()
+    for _ in range(8):
+        cluster.elect()
+        cluster.series().prune(cluster.back_up(), keep=1)
+    twin.back_up()
+    assert choices(cluster.place) == {len(twin.log), len(cluster.log)}
+    assert cluster.series().prune(cluster.back_up(), keep=2) == []
+
+
+def test_an_unreadable_backup_may_be_from_any_forgotten_branch():
+    ancestry = Ancestry("d", {"a": 10, "b": 20, "c": 30}, floor=5)
+    assert [ancestry.next_floor([], 2, is_complete=one) for one in (True, False)] == [0, 10]
+
+
 def test_the_first_branch_of_a_term_stays():
     machine = new_machine()
     for branch, term, end in (("a", 2, 5), ("", 3, 7), ("b", 3, 8), ("", 3, 9), ("c", 2, 9)):
-        machine.apply(Batch(0, 0, [Request(SwitchBackupBranch(branch, term, end, False))]))
+        machine.apply(Batch(0, 0, [Request(SwitchBackupBranch(branch, term, end, 0))]))
     assert backups_of(machine.state).branches == ("b", 3, 0, (("", 5), ("a", 7)))
 
 
