@@ -18,8 +18,7 @@ from tests.support.backup_year.year import live_a_year
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 SEEDS = range(4)
-SITUATIONS = [
-]
+SITUATIONS = []
 PLANTED_IN_CI = ("restore-guesses-between-histories", "rotated-credentials-stop-the-backups")
 
 

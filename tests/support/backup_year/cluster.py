@@ -263,6 +263,12 @@ class Cluster:
     def is_checked(self, own_ms: int) -> bool:
         return True
 
+    def is_confirmed(self, own_ms: int) -> bool:
+        return True
+
+    def reached_ms(self, own_ms: int, logged_ms: int) -> int:
+        return self.correct(own_ms)
+
     # The log
 
     def entries_after(self, index: int) -> list[AppliedEntry]:
