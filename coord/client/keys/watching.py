@@ -64,7 +64,7 @@ class Watching:
     def remove(self, subscription: Subscription) -> None:
         """Receive no more events for a subscription. It keeps its position."""
         self._subscriptions.pop(subscription, None)
-        if self._link is not None:
+        if self._link is not None and self._subscriptions:  # grpcio leaks a write that is cut short
             self._link.end(subscription)
         if not self._subscriptions and self._runner is not None:
             self._runner.cancel()

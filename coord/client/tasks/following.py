@@ -82,7 +82,8 @@ class Following:
 
     def _end(self, reader: Reader) -> None:
         del self._readers[reader.name]
-        if self._link is not None and not reader.has_end:
+        # The last reader ends the stream, and grpcio leaks a write that is cut short.
+        if self._link is not None and self._readers and not reader.has_end:
             self._link.end(reader)
         if not self._readers and self._runner is not None:
             self._runner.cancel()

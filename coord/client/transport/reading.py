@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from coord.client.shielding import shielded
 from coord.client.transport.errors import (
     CoordError,
     DeadlineError,
@@ -19,10 +20,13 @@ from coord.client.transport.errors import (
 
 
 async def read_message(rpc: Any, timeout_s: float | None) -> bytes:
-    """Return the next message of a stream. Raises CoordError, also at its end."""
+    """Return the next message of a stream. Raises CoordError, also at its end.
+
+    After an error or a cancellation, the caller must cancel `rpc`, which ends the read. The read
+    itself is not cancelled, because grpcio would leak its buffer."""
     try:
         async with asyncio.timeout(timeout_s):
-            data: bytes = await rpc.read()
+            data = await shielded(_read(rpc))
     except TimeoutError:
         raise DeadlineError(
             "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
@@ -37,6 +41,11 @@ async def read_message(rpc: Any, timeout_s: float | None) -> bytes:
     if not isinstance(data, bytes):  # EOF
         raise stream_ended()
     return data
+
+
+async def _read(rpc: Any) -> object:
+    """A worker does not take a task for a handler's own if its coroutine is the client's."""
+    return await rpc.read()
 
 
 def is_final(error: CoordError) -> bool:
