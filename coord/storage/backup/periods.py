@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 
 from coord.common.records import dataclass
+from coord.storage.backup.ancestry import branch_of
 from coord.storage.backup.manifest import BackupInfo
 from coord.storage.backup.pieces import Piece
 
@@ -62,8 +63,11 @@ def periods_of(backups: Mapping[str, BackupInfo], pieces: Sequence[Piece]) -> li
     return sorted(periods, key=_extent)
 
 
-def _affinity(first: Piece, backup: str) -> tuple[bool, bool, int]:
-    return first.chain == backup, first.chain <= backup, first.after
+def _affinity(first: Piece, backup: str) -> tuple[bool, bool, str, int]:
+    """Rank a period by its first piece. Without branches, it may be from the other side of a
+    rollback, and only the dates show which chain was being written when the backup was taken."""
+    date = "" if branch_of(backup) else first.chain
+    return first.chain == backup, first.chain <= backup, date, first.after
 
 
 def _extent(period: Period) -> tuple[int, int]:

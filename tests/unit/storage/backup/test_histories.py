@@ -334,6 +334,22 @@ def test_without_branches_a_rollback_is_a_fork(legacy):
     assert choices(legacy.place) == {len(legacy.log), len(snapshot.log)}
 
 
+def test_without_branches_a_backup_is_not_continued_by_an_abandoned_log(legacy):
+    """The abandoned chain begins after the new one, and both cover the index of the last backup."""
+    legacy.back_up()
+    snapshot = legacy.copy()
+    legacy.write(2)
+    legacy.back_up(PAST_MS + HOUR_MS, new_chain=True)
+    legacy.write(10)
+    legacy.store_log()
+    snapshot.back_up(PAST_MS + 2 * HOUR_MS, new_chain=True)
+    snapshot.write(3)
+    name = snapshot.back_up(PAST_MS + 3 * HOUR_MS)
+    snapshot.store_log()
+    assert latest(legacy.place, name) == len(snapshot.log)
+    assert choices(legacy.place) == {len(legacy.log), len(snapshot.log)}
+
+
 @pytest.mark.parametrize("is_copy", [False, True])
 def test_without_branches_only_different_entries_make_two_chains_a_fork(legacy, is_copy):
     legacy.back_up()
