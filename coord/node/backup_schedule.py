@@ -21,7 +21,6 @@ import structlog
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
-from coord.node.backup_encryption import EncryptedBackups
 from coord.node.backup_history import BackupHistory, Survey, submit
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
@@ -86,7 +85,6 @@ class BackupSchedule:
         self._backend = backend
         self._wall_ms = wall_ms
         self._log = structlog.get_logger("coord.backup")
-        self._encrypted = EncryptedBackups()
         self._failures = 0
         self._retry_at = 0.0
         self._done_at_failure = 0  # the last completed slot when this node last failed
@@ -202,9 +200,7 @@ class BackupSchedule:
         # The alarm outlasts the encrypted backups, which pruning will delete.
         lost_encryption = key is None and (
             backend.backups.unencrypted_slot_ms
-            or await in_thread(
-                lambda: self._encrypted.are_among(place, lambda: sorted(survey.taken))
-            )
+            or any(info.key_id for info in survey.own.backups.values())
         )
         record = pb.RecordBackupRequest(
             revision=manifest.revision,
