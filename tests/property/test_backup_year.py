@@ -19,8 +19,42 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 SEEDS = range(4)
 SITUATIONS = [
+    "a cluster reports a fork",
+    "a copy starts",
+    "a copy starts after all its files were pruned",
+    "a disk is over a hundred elections old",
+    "a leader crashes between two requests to the store",
+    "a leader hands over because of its clock",
+    "a lock refuses a deletion",
+    "a new leader is replaced within seconds",
+    "a replaced cluster starts again",
+    "a restore among files with wrong dates",
+    "a restore asks for another key",
+    "a restore gives a past moment",
+    "a restore names the last moment that it can reach",
+    "a restore prefers a successor",
+    "a restore refuses a fork, and each history can be chosen",
+    "a restored cluster runs alongside production",
+    "all clocks are ahead",
+    "all clocks are behind",
+    "an empty cluster of the same name starts",
+    "failover: partition",
+    "failover: power cut",
+    "old files are gone",
+    "production is rolled back to the copy",
+    "the cluster is upgraded",
+    "the store is down",
+    "the store is slow",
+    "the store refuses a request's time",
+    "the store refuses old credentials",
+    "the store's reply is lost",
 ]
-PLANTED_IN_CI = ("restore-guesses-between-histories", "rotated-credentials-stop-the-backups")
+PLANTED_IN_CI = (
+    "copy-takes-over-the-backups",
+    "drill-succeeds-production",
+    "fork-raises-no-alarm",
+    "rotated-credentials-stop-the-backups",
+)
 
 
 @cache

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import itertools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -51,6 +52,8 @@ class Bucket:
         self.full_backups: list[File] = []  # including the deleted ones
         self.uploads: dict[str, tuple[str, bytearray]] = {}
         self.outputs: dict[str, bytes] = {}  # what the operator's commands wrote
+        self.on_delete: Callable[[File, Cluster], None] = lambda *_: None
+        self.has_new_file = asyncio.Event()
         self.failure_rate = 0.0
         self.lock_ms = 0  # for new files
         self.accepted_secrets = {0}
@@ -86,6 +89,7 @@ class Bucket:
             last_index,
         )
         self.files[name] = file
+        self.has_new_file.set()
         writer.stored(file)
         if file.is_full_backup:
             self.full_backups.append(file)
@@ -98,8 +102,7 @@ class Bucket:
         if file.locked_until_ms > world.now_ms:
             world.reached["a lock refuses a deletion"] += 1
             raise _error(403, "AccessDenied")
-        if not deleter.owns(file):
-            world.report("foreign file pruned", f"{deleter} deleted {name} of {file.writer}")
+        self.on_delete(file, deleter)
         world.note(f"  {deleter} deletes {name}")
         del self.files[name]
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from coord.core.backups.commands import RecordBackup
 from coord.core.base.refusal import Rejected
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
@@ -212,7 +213,12 @@ class Node:
 
     async def submit(self, kind: int, raw: bytes, command: object) -> Any:
         await self.read_barrier()
-        return self.cluster.commit(kind, raw)
+        cluster = self.cluster
+        if isinstance(command, RecordBackup):
+            if command.revision < cluster.reported_revision:
+                self._world.report("stale", f"{cluster} took an old backup for a new one")
+            cluster.reported_revision = command.revision
+        return cluster.commit(kind, raw)
 
 
 class Cluster:
@@ -232,6 +238,7 @@ class Cluster:
         self.states = dict(disk.states)
         self.writes = list(disk.writes)
         self.full_backups: list[File] = []
+        self.reported_revision = 0  # of the last backup that a leader has reported
         self.undisturbed_ms = world.now_ms
         self._chunks = disk.chunks
 

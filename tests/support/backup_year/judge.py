@@ -16,7 +16,7 @@ from coord.node.recovery.roll_forward import roll_forward
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader
-from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket
+from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket, File
 from tests.support.backup_year.cluster import Cluster
 from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, BrokenRuleError, World
 
@@ -54,6 +54,7 @@ class Judge:
         self.owed: dict[Cluster, int] = {}
         self._world = world
         self._bucket = bucket
+        bucket.on_delete = self._check_deletion
         self._key: BackupKey | None = None
         self._unforked_ms = 0  # the last time at which the ledger showed no certain fork
 
@@ -228,7 +229,8 @@ class Judge:
     async def check_past(self) -> Restored | None:
         """Judge a restore to a moment that the stored log must cover, if there is one."""
         self.observe()
-        world, cluster, files = self._world, self.production, self._bucket.files.values()
+        world, cluster = self._world, self.production
+        files = list(filter(cluster.owns, self._bucket.files.values()))
         backups = [one for one in self._bucket.files_of(cluster) if one.is_full_backup]
         if self.rivalry or not world.settings.is_continuous or not backups:
             return None
@@ -266,6 +268,21 @@ class Judge:
                 world.reached["a cluster reports a fork"] += 1
 
     # Space
+
+    def _check_deletion(self, file: File, deleter: Cluster) -> None:
+        """Once the destination shows a copy, each side spares the backups that the other keeps."""
+        world = self._world
+        if not deleter.owns(file):
+            world.report("foreign file pruned", f"{deleter} deleted {file.name} of {file.writer}")
+        for other in [one for one in self.clusters if one is not deleter and one.owns(file)]:
+            files = list(filter(other.owns, self._bucket.files.values()))
+            backups = sorted(
+                (one for one in files if one.is_full_backup), key=lambda one: one.last_index
+            )
+            if file in backups[-world.settings.keep :] and not all(map(deleter.owns, files)):
+                world.report(
+                    "needed file pruned", f"{deleter} deleted {file.name}, which {other} keeps"
+                )
 
     def check_space(self) -> None:
         """After an undisturbed backup, a cluster has nothing older than the backups that it keeps.

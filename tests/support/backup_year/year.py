@@ -8,6 +8,7 @@ import itertools
 import random
 import tempfile
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from unittest import mock
 
@@ -105,8 +106,16 @@ class Year:
 
     async def _inspect(self) -> None:
         await self.judge.check_latest()
-        if self.world.chance(0.5):
-            await self.judge.check_past()
+        await self.judge.check_past()
+
+    async def _inspect_next_files(self, count: int) -> None:
+        """Restore between two uploads, when the destination is half-way through a change."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(3 * DAY_MS / 1000):
+                for _ in range(count):
+                    self.bucket.has_new_file.clear()
+                    await self.bucket.has_new_file.wait()
+                    await self.judge.check_latest()
 
     async def _compact(self) -> None:
         for cluster in self._leading():
@@ -239,6 +248,7 @@ class Year:
         self.world.reach("the key is rotated")
         first, *others = self.world.random.sample(NODE_IDS, len(NODE_IDS))
         self._replace_key([first])
+        await self._inspect_next_files(3)
         for node_id in others:
             await self._wait_between(MINUTE_MS, 5 * DAY_MS)
             self._key_files[node_id].write_bytes(self._key_files[first].read_bytes())

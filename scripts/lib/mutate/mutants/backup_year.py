@@ -53,6 +53,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "latest-backup-is-chosen-by-its-date",
+        "coord/node/recovery/moments.py",
+        "in history.backups.items() if moment",
+        "in sorted(history.backups.items()) if moment",
+        _YEAR,
+    ),
+    mutant(
+        "backups-are-pruned-by-their-date",
         "coord/storage/backup/histories.py",
         "key=lambda file: file.last)",
         "key=lambda file: file.name)",
