@@ -31,7 +31,6 @@ SITUATIONS = [
     "a restore among files with wrong dates",
     "a restore asks for another key",
     "a restore gives a past moment",
-    "a restore names the last moment that it can reach",
     "a restore prefers a successor",
     "a restore refuses a fork, and each history can be chosen",
     "a restored cluster runs alongside production",

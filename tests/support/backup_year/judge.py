@@ -37,6 +37,7 @@ class Rivalry:
     parent: Cluster
     child: Cluster
     is_related: bool = True
+    forked_ms: int = 0  # when the judge first saw that both had stored writes of their own
 
     def other_than(self, cluster: Cluster) -> Cluster:
         return self.child if cluster is self.parent else self.parent
@@ -56,7 +57,6 @@ class Judge:
         self._bucket = bucket
         bucket.on_delete = self._check_deletion
         self._key: BackupKey | None = None
-        self._unforked_ms = 0  # the last time at which the ledger showed no certain fork
 
     @property
     def clusters(self) -> list[Cluster]:
@@ -256,13 +256,15 @@ class Judge:
     def check_alarms(self) -> None:
         """Both sides of a fork report it, and no other cluster does."""
         world, rivalry = self._world, self.rivalry
-        if not (rivalry and rivalry.is_related and len(self._claimants()) == 2):
-            self._unforked_ms = world.now_ms
+        forked_for_ms = 0
+        if rivalry and rivalry.is_related and len(self._claimants()) == 2:
+            rivalry.forked_ms = rivalry.forked_ms or world.now_ms
+            forked_for_ms = world.now_ms - rivalry.forked_ms
         for cluster in filter(self._has_settled, self.clusters):
             is_raised = "BACKUP_FORKED" in cluster.leader.backups.alarms
             if is_raised and not rivalry:
                 raise BrokenRuleError("false alarm", f"{cluster} reports a fork")
-            if world.now_ms - self._unforked_ms > 2 * SETTLING_MS:
+            if forked_for_ms > SETTLING_MS:
                 if not is_raised:
                     raise BrokenRuleError("silent fork", f"{cluster} reports no fork")
                 world.reached["a cluster reports a fork"] += 1

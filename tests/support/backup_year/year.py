@@ -199,11 +199,13 @@ class Year:
             world.reach(f"all clocks are {way}", f"{cluster} {error_ms / DAY_MS:.3f} days")
             cluster.clock_error_ms = error_ms
             cluster.disturb()
+        await self._inspect_next_files(1)
         await self._wait_between(6 * HOUR_MS, 10 * DAY_MS)
         await self.judge.check_latest()
         world.note(f"the clocks of {cluster} are right")
         cluster.clock_error_ms, cluster.clock_errors_ms = 0, {}
         cluster.disturb()
+        await self._inspect_next_files(1)
         await self._wait(SETTLING_MS + world.settings.interval_ms)
         await self.judge.check_latest()
 
