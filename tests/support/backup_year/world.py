@@ -51,7 +51,7 @@ class Settings:
         return cls(
             is_continuous=seed % 3 != 2,
             interval_ms=draw.choice([2, 3, 4]) * DAY_MS,
-            keep=draw.choice([1, 2, 3, 5]),
+            keep=(2, 1, 3, 4)[(seed + seed // 4) % 4],
             starts_below_level_14=seed % 4 == 1,
             has_conditional_writes=seed % 4 < 2,
             checks_request_time=seed % 2 == 1,

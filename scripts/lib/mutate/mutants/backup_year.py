@@ -53,9 +53,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "latest-backup-is-chosen-by-its-date",
-        "coord/node/recovery/moments.py",
-        "in history.backups.items() if moment",
-        "in sorted(history.backups.items()) if moment",
+        "coord/storage/backup/periods.py",
+        "key=_extent)",
+        "key=lambda one: one.until_ms)",
         _YEAR,
     ),
     mutant(
