@@ -16,7 +16,7 @@ from coord.node.recovery.roll_forward import roll_forward
 from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader
-from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket
+from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket, File
 from tests.support.backup_year.cluster import Cluster
 from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, BrokenRuleError, World
 
@@ -37,6 +37,7 @@ class Rivalry:
     parent: Cluster
     child: Cluster
     is_related: bool = True
+    forked_ms: int = 0  # when the judge first saw that both had stored writes of their own
 
     def other_than(self, cluster: Cluster) -> Cluster:
         return self.child if cluster is self.parent else self.parent
@@ -54,8 +55,8 @@ class Judge:
         self.owed: dict[Cluster, int] = {}
         self._world = world
         self._bucket = bucket
+        bucket.on_delete = self._check_deletion
         self._key: BackupKey | None = None
-        self._unforked_ms = 0  # the last time at which the ledger showed no certain fork
 
     @property
     def clusters(self) -> list[Cluster]:
@@ -228,7 +229,8 @@ class Judge:
     async def check_past(self) -> Restored | None:
         """Judge a restore to a moment that the stored log must cover, if there is one."""
         self.observe()
-        world, cluster, files = self._world, self.production, self._bucket.files.values()
+        world, cluster = self._world, self.production
+        files = list(filter(cluster.owns, self._bucket.files.values()))
         backups = [one for one in self._bucket.files_of(cluster) if one.is_full_backup]
         if self.rivalry or not world.settings.is_continuous or not backups:
             return None
@@ -254,18 +256,35 @@ class Judge:
     def check_alarms(self) -> None:
         """Both sides of a fork report it, and no other cluster does."""
         world, rivalry = self._world, self.rivalry
-        if not (rivalry and rivalry.is_related and len(self._claimants()) == 2):
-            self._unforked_ms = world.now_ms
+        forked_for_ms = 0
+        if rivalry and rivalry.is_related and len(self._claimants()) == 2:
+            rivalry.forked_ms = rivalry.forked_ms or world.now_ms
+            forked_for_ms = world.now_ms - rivalry.forked_ms
         for cluster in filter(self._has_settled, self.clusters):
             is_raised = "BACKUP_FORKED" in cluster.leader.backups.alarms
             if is_raised and not rivalry:
                 raise BrokenRuleError("false alarm", f"{cluster} reports a fork")
-            if world.now_ms - self._unforked_ms > 2 * SETTLING_MS:
+            if forked_for_ms > SETTLING_MS:
                 if not is_raised:
                     raise BrokenRuleError("silent fork", f"{cluster} reports no fork")
                 world.reached["a cluster reports a fork"] += 1
 
     # Space
+
+    def _check_deletion(self, file: File, deleter: Cluster) -> None:
+        """Once the destination shows a copy, each side spares the backups that the other keeps."""
+        world = self._world
+        if not deleter.owns(file):
+            world.report("foreign file pruned", f"{deleter} deleted {file.name} of {file.writer}")
+        for other in [one for one in self.clusters if one is not deleter and one.owns(file)]:
+            files = list(filter(other.owns, self._bucket.files.values()))
+            backups = sorted(
+                (one for one in files if one.is_full_backup), key=lambda one: one.last_index
+            )
+            if file in backups[-world.settings.keep :] and not all(map(deleter.owns, files)):
+                world.report(
+                    "needed file pruned", f"{deleter} deleted {file.name}, which {other} keeps"
+                )
 
     def check_space(self) -> None:
         """After an undisturbed backup, a cluster has nothing older than the backups that it keeps.

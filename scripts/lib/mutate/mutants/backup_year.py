@@ -53,6 +53,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "latest-backup-is-chosen-by-its-date",
+        "coord/storage/backup/periods.py",
+        "key=_extent)",
+        "key=lambda one: one.until_ms)",
+        _YEAR,
+    ),
+    mutant(
+        "backups-are-pruned-by-their-date",
         "coord/storage/backup/histories.py",
         "key=lambda file: file.last)",
         "key=lambda file: file.name)",
