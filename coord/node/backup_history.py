@@ -48,6 +48,7 @@ class Survey:
         shared: The names of the files in the other histories of the series.
         taken: The names of all backups of the series, whether readable or not.
         ancestry: For the header of the next backup.
+        was_encrypted: This cluster, or one that it has replaced, has an encrypted backup here.
     """
 
     term: int
@@ -55,6 +56,7 @@ class Survey:
     shared: set[str]
     taken: set[str]
     ancestry: Ancestry
+    was_encrypted: bool
 
 
 class BackupHistory:
@@ -134,7 +136,9 @@ class BackupHistory:
         broken = [one for one in (*listing.damaged, *listing.unreadable) if one.endswith(SUFFIX)]
         taken = {*stored.backups, *[name for name in broken if series_of(name) == series]}
         replaces = self._replaces(listing, own, is_first=not taken)
-        return Survey(term, own, shared, taken, replace(ancestry, replaces=replaces))
+        earlier = [one for one in listing.histories if one.tip_key in (replaces or ())]
+        is_keyed = any(info.key_id for one in (own, *earlier) for info in one.backups.values())
+        return Survey(term, own, shared, taken, replace(ancestry, replaces=replaces), is_keyed)
 
     def _list(self, place: Destination) -> Listing:
         try:

@@ -199,8 +199,7 @@ class BackupSchedule:
         manifest = await in_thread(lambda: series.read_back(name, key))
         # The alarm outlasts the encrypted backups, which pruning will delete.
         lost_encryption = key is None and (
-            backend.backups.unencrypted_slot_ms
-            or any(info.key_id for info in survey.own.backups.values())
+            backend.backups.unencrypted_slot_ms or survey.was_encrypted
         )
         record = pb.RecordBackupRequest(
             revision=manifest.revision,

@@ -17,6 +17,7 @@ from coord.node import backup_history, backup_log, backup_schedule
 from coord.node.node import Hardware, Node
 from coord.node.recovery.backups import restore_file
 from coord.node.recovery.forks import SeveralHistoriesError, selector_of
+from coord.storage.backup.encryption import create_key
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.listing import list_backups
 from tests.support.cli import Cli
@@ -206,3 +207,19 @@ async def test_a_leader_whose_wrong_clock_fails_its_backups_hands_over(tmp_path,
         await nodes.stored()
     assert (await nodes.rebuilt()).manifest.revision >= revision
     assert len(list_backups(nodes.place).histories) == 1
+
+
+async def test_a_restored_cluster_without_the_key_raises_the_alarm(tmp_path):
+    key = create_key(tmp_path / "key")
+    async with (
+        BackedUpNodes(tmp_path, backup_key_file=str(tmp_path / "key")) as old,
+        beside(old, "restored") as restored,
+    ):
+        await old.serving()
+        await old.stored()
+        await old.stop()
+        restore_file((await old.rebuilt(key)).path, key, node_in(restored.file())[1])
+        await restored.serving()
+        async with restored.client() as client:
+            await client.cluster.resume()
+        await eventually(lambda: restored.activity.alarms == ("BACKUP_UNENCRYPTED",))

@@ -44,6 +44,10 @@ class History:
         return self.files[-1]
 
     @property
+    def tip_key(self) -> str:
+        return key_of(self.series, self.tip.branch)
+
+    @property
     def cluster_id(self) -> str:
         return self.manifest.cluster_id if self.manifest else ""
 
@@ -57,7 +61,7 @@ class History:
         if self.series == other.series or not self.backups:
             return False
         if self.replaces is not None:
-            seen = self.replaces.get(key_of(other.series, other.tip.branch), -1)
+            seen = self.replaces.get(other.tip_key, -1)
             return other.tip.last <= seen or other.tip.name in self.replaces
         # Release 0.8.0 recorded nothing, so only the dates are left.
         began_ms = next(one.from_ms for one in self.periods if one.backups)
