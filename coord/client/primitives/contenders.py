@@ -197,7 +197,7 @@ class Contenders:
     async def begin_call(self, session: Session, wanted: Wanted, deadline: Deadline) -> Contender:
         """Wait until a contender may ask for a grant. The caller must call `end_call`.
 
-        If the cluster refuses a cleanup meanwhile, raise that error, as this call would."""
+        If the cluster refuses a cleanup during the wait, raise that error, as this call would."""
         key = (session.session_id, wanted.kind, wanted.name, wanted.holder)
         while (leaving := self._blocker_of(key)) is not None:
             refusal = self._next_refusal or asyncio.get_running_loop().create_future()
