@@ -179,7 +179,7 @@ class Node:
 
     def status(self) -> ReplicaStatus:
         at, first = self.applied_index, self.cluster.log[0].at
-        alarms = (CLOCK_ALARM,) if self.clock.correction_ms() else ()
+        alarms = (CLOCK_ALARM,) if self.node_id in self.cluster.clock_errors_ms else ()
         indexes = at, at, at, at, first, first
         return ReplicaStatus(
             self.node_id, self._role, self._term, None, *indexes, None, _MEMBERS, alarms=alarms
@@ -264,11 +264,8 @@ class Cluster:
 
     # The majority's clock
 
-    def correct(self, own_ms: int) -> int:
+    def reached_ms(self, own_ms: int, logged_ms: int) -> int:
         return self.world.now_ms + self.clock_error_ms
-
-    def is_checked(self, own_ms: int) -> bool:
-        return True
 
     # The log
 

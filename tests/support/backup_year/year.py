@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import itertools
 import random
 import tempfile
@@ -406,10 +405,7 @@ def live_a_year(seed: int, days: int = 365, diary: list[str] | None = None) -> W
         tempfile.TemporaryDirectory(prefix="coord-year-") as folder,
         asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner,
     ):
-        try:
-            return runner.run(_live(seed, days, Path(folder), [] if diary is None else diary))
-        finally:
-            gc.unfreeze()  # loading a snapshot freezes the heap
+        return runner.run(_live(seed, days, Path(folder), [] if diary is None else diary))
 
 
 async def _live(seed: int, days: int, folder: Path, diary: list[str]) -> World:
@@ -423,6 +419,7 @@ async def _live(seed: int, days: int, folder: Path, diary: list[str]) -> World:
             mock.patch.object(s3, "_new_client", year.bucket.new_client),
             mock.patch("secrets.token_bytes", secret.randbytes),
             mock.patch("secrets.randbelow", secret.randrange),
+            mock.patch("gc.freeze"),  # loading a snapshot would freeze this process's garbage
             mock.patch("time.time", world.unix_s),
             structlog.testing.capture_logs() as logs,
         ):
