@@ -56,7 +56,7 @@ class Judge:
         self._world = world
         self._bucket = bucket
         bucket.on_delete = self._check_deletion
-        self._key: BackupKey | None = None
+        self._last_key: BackupKey | None = None
 
     @property
     def clusters(self) -> list[Cluster]:
@@ -96,16 +96,16 @@ class Judge:
     async def restore(self, source: str = DESTINATION, **limit: int) -> Restored | str:
         """Run `backup create --from`, and return the result or the refusal. If the command asks for
         another key, pass that."""
-        tried, refusals = [], []
-        while self._key not in tried:
-            tried.append(self._key)
+        key, tried, refusals = self._last_key, [], []
+        while key not in tried:
+            tried.append(key)
             try:
-                return await self._restore(source, Moment(**limit))
+                return await self._restore(source, key, Moment(**limit))
             except BackupError as error:
                 refusals.append(refusal := str(error))
             if wanted := re.search(r"(?:pass|encrypted with) key (\w+)|omit --key-file", refusal):
                 self._world.reached["a restore asks for another key"] += 1
-                self._key = self.keys.get(wanted[1])
+                key = self._last_key = self.keys.get(wanted[1])
         return "\n".join(refusals)
 
     async def _restore_latest(self, source: str = DESTINATION) -> Restored | str:
@@ -130,16 +130,16 @@ class Judge:
             if not piece.is_full_backup and (not last or piece.stored_ms >= last.stored_ms)
         )
 
-    async def _restore(self, source: str, moment: Moment) -> Restored:
+    async def _restore(self, source: str, key: BackupKey | None, moment: Moment) -> Restored:
         def warn(text: str) -> None:
             if source == DESTINATION or "have forked" not in text:
                 raise BrokenRuleError(
                     "false alarm", f"no file was damaged, but a restore warns: {text}"
                 )
 
-        await roll_forward(source, "s3://backups/out", self._key, moment, lambda *_: None, warn)
-        _, data = self._bucket.outputs.popitem()
-        reader = BackupReader(io.BytesIO(data).read, "out", self._key)
+        info, _ = await roll_forward(source, "s3://backups/out", key, moment, lambda *_: None, warn)
+        data = self._bucket.outputs.pop(info.path.removeprefix("s3://backups/"))
+        reader = BackupReader(io.BytesIO(data).read, "out", key)
         chunks = list(reader.chunks())
         return Restored(reader.finish().digest, reader.manifest.revision, chunks)
 
