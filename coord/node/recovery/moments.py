@@ -178,6 +178,11 @@ def _route_in(history: History, moment: Moment, chosen: str) -> Route | None:
 
 def _nothing_before(histories: list[History], moment: Moment, source: str) -> BackupError:
     oldest = next((info.manifest for one in histories for info in one.backups.values()), None)
+    if oldest is None and source.endswith((".backup", ".backuplog")):
+        return BackupError(
+            f"found no complete scheduled backup at {source}. If the cluster has pruned this file, "
+            "pass its backup_destination to --from, which lists the current files to choose from"
+        )
     if oldest is None:
         return BackupError(
             f"found no complete scheduled backup at {source}; pass the cluster's "

@@ -202,6 +202,10 @@ def test_the_companion_files_of_macos_change_nothing(cli, stopped):
     assert digest(cli) == last_state(stopped).digest
 
 
+def test_a_chosen_file_may_have_been_pruned(cli):
+    assert "pruned this file" in cli("backup", "create", "out", "--from", "place/old.backup").err
+
+
 def test_a_piece_is_no_backup(cli):
     assert "--from" in cli("backup", "verify", f"place/{period().pieces[0].name}").err
 
