@@ -21,6 +21,7 @@ BOUNDED = {
 }
 BOUNDED_IN_PROCESSES = BOUNDED | {
     r"runtime\.output\.": "128 MiB, and 60 s of real time after a task's end",
+    r"EngineLog\._entries": "`snapshot_entries`, and the entries that arrive during a snapshot",
     r"Histogram\.counts": "14 buckets for each method",
     r"StartTimes\._counts": "a few dozen buckets for each recent minute of a queue",
     r"Locations\._buckets": "65,536 buckets",

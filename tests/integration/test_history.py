@@ -174,6 +174,8 @@ async def test_the_history_survives_replacing_every_node(tmp_path: Path) -> None
         assert not files_with(tmp_path, "carmen")
         for node_id in nodes.ids:  # alone, so that no peer supplies a value
             await nodes.start(node_id)
+            # Otherwise it would serve no reads, because no leader confirms its log.
+            nodes.nodes[node_id].server.leadership.has_caught_up = True
             async with nodes.client(node_id) as alone:
                 assert await ids(alone, stale=Stale()) == kept
                 assert await ids(alone, stale=Stale(), error="expired") == kept[1:2]

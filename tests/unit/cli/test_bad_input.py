@@ -45,6 +45,7 @@ GIVEN = {
     "new": "n9",
     "task_ids": "t1",
     "size": "1GiB",
+    "retention": "1h",
     "command": "true",
     "allow": "read queue",
     "definition_file": str(Path(__file__).parents[3] / "examples" / "workflows" / "order.yaml"),

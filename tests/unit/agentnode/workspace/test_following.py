@@ -4,6 +4,7 @@ import asyncio
 import gc
 import sqlite3
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -267,6 +268,10 @@ async def test_subprocesses_and_threads_use_the_directory(fleet):
             return ctx.step(shell, root, "./link; cat x y z; ls -d empty")
 
     await fleet.signal(handle := await fleet.start(body))
+    # Virtual time does not wait for the handler's own pool, so give it real time.
+    while (await fleet.tasks.get(handle.task_id)).state.name in ("READY", "CLAIMED"):
+        await asyncio.to_thread(time.sleep, 0.01)
+        await fleet.run(0.01)
     assert await fleet.result(handle) == "hi\nxyzempty\n"
 
 
