@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import inspect
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 
 import pytest
 
@@ -748,9 +748,18 @@ async def test_nor_is_a_thread_that_does(fleet):
             ctx.client.mailboxes.receive("empty", wait_ms=2_000)
             ctx.step(write, value + 1)
 
+    loop, time = asyncio.get_running_loop(), fleet.cluster._time
+
     def body(ctx):
+        # Virtual time knows only the handler's thread. Without a second one in its count, it would
+        # race ahead while one job waits and the other works.
+        loop.call_soon_threadsafe(time.thread_works)
         with ThreadPoolExecutor(2) as pool:
-            list(pool.map(job, [ctx, ctx], [0, 1]))
+            jobs = [pool.submit(job, ctx, number) for number in (0, 1)]
+            next(as_completed(jobs))
+            loop.call_soon_threadsafe(time.thread_rests)
+        for one in jobs:
+            one.result()
 
     handle = await fleet.start(fleet.task(body))
     await handle.result()
