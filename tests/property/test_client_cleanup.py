@@ -372,6 +372,17 @@ async def test_a_cleanup_ends_with_a_final_answer_or_with_its_session(monkeypatc
         assert contenders._active == contenders._leaving == contenders._releases == {}
 
 
+@pytest.mark.parametrize("reason", ["NO_LEADER", "BUSY", "UNREACHABLE"])
+async def test_a_retry_fails_with_the_error_of_the_outage(monkeypatch, reason):
+    """A retry loop may catch only that type, although the retry waits for a cleanup."""
+    async with world(monkeypatch) as here:
+        here.calls.decide = lambda request: Fault(reason, "lost")
+        for _ in range(3):
+            with pytest.raises(REASONS[reason][0]):
+                await here.client.locks.acquire("x", holder="me")
+        await here.check(reason)
+
+
 async def test_an_outage_does_not_pile_up_cleanups(monkeypatch):
     async with world(monkeypatch) as here:
         sent = set()

@@ -187,6 +187,7 @@ class Contenders:
         self._leaving: dict[_Key, asyncio.Task[None]] = {}
         self._releases: dict[_Key, asyncio.Future[None]] = {}  # that their callers still await
         self._slots = asyncio.Semaphore(_MAX_LEAVING)  # all grants can be lost at the same time
+        self.outage: CoordError | None = None  # why calls fail while cleanups are pending
         self._next_refusal: asyncio.Future[CoordError] | None = None  # of any cleanup
 
     def holds(self, wanted: Wanted) -> bool:
@@ -208,6 +209,8 @@ class Contenders:
             if refusal.done():
                 raise refusal.result().copy()
             if not leaving.done():
+                if self.outage is not None:
+                    raise self.outage.copy()
                 raise UnavailableError(
                     f"could not request {wanted.name!r} within {deadline.timeout_ms} ms: the "
                     "cluster has not confirmed the end of an earlier attempt. Try again",
@@ -257,6 +260,7 @@ class Contenders:
     async def _leave(self, contender: Contender) -> None:
         async with self._slots:
             await contender.leave(self._report_refusal)
+        self.outage = None
 
     def _report_refusal(self, error: CoordError) -> None:
         refusal, self._next_refusal = self._next_refusal, None

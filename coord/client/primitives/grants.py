@@ -29,6 +29,7 @@ from coord.client.session import Session
 from coord.client.shielding import shielded
 from coord.client.transport.errors import (
     CoordError,
+    DefiniteError,
     FailedPreconditionError,
     IndefiniteError,
     LockNotAcquiredError,
@@ -165,6 +166,10 @@ class Grants:
             except SessionExpiredError:  # it holds nothing any more: try again in a new session
                 if wanted.kind == "barrier":
                     raise  # it may have been counted, and must not arrive twice
+            except DefiniteError as error:
+                if error.retryable:
+                    self._contenders.outage = error.copy()
+                raise
             finally:
                 self._contenders.end_call(contender)
 
