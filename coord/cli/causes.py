@@ -3,7 +3,6 @@ children, mailbox agents and cleanups, and says what to do about it."""
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +27,7 @@ from coord.client.tasks.parked import (
     is_resolvable,
     reason_text,
 )
+from coord.common.advice import cited, command_line, in_quotes
 from coord.common.lost_locks import LOST_LOCK
 from coord.common.remedies import NOT_REPEATED, REPEATABLE
 
@@ -75,8 +75,8 @@ async def _of_failure(client: Client, run: AnyRun, depth: int) -> Cause:
         facts = {"failed first": failure.summary, "called by": _callers(failure.path)}
     for command in failure.reruns:
         advice += (
-            f";\nonce it is parked for its lost lock, '{command}' takes the lock again and"
-            " repeats the block's steps"
+            f";\nonce it is parked for its lost lock, {in_quotes(command)} takes the lock again"
+            " and repeats the block's steps"
         )
     if failure.commands and not failure.outcome and failure.error.startswith("CommandFailedError"):
         advice += (
@@ -110,13 +110,14 @@ async def _redrive(client: Client, failure: Failure) -> str:
         return f"nothing: {top.task_id} has no dead letters left, so a retry would not run it"
     if failure.commands or _REPEAT_EFFECTS not in (await client.tasks.explain(top.task_id)).summary:
         return ""
-    offsets = [f"--offset {one}" for one in dead or ()] or ["--offset N"]
-    letters = " ".join([shlex.quote(top.labels[MAILBOX_LABEL]), *offsets])
+    mailbox, offsets = top.labels[MAILBOX_LABEL], [("--offset", str(one)) for one in dead or ["N"]]
+    redrive = command_line("coord mailbox redrive", mailbox, *offsets, ("--repeat-effects", True))
+    discard = command_line("coord mailbox discard", mailbox, *offsets)
     return (
         f"the agent has continued without {top.task_id}, so only you can decide:\n"
         "if its effects, sends and children may be repeated, deploy any fix and run"
-        f" 'coord mailbox redrive {letters} {_REPEAT_EFFECTS}';\n"
-        f"otherwise give up its message with 'coord mailbox discard {letters}'"
+        f" {in_quotes(redrive)};\n"
+        f"otherwise give up its message with {in_quotes(discard)}"
     )
 
 
@@ -139,7 +140,7 @@ def _callers(path: Sequence[AnyRun]) -> Lines:
 
 
 def _in_order(commands: Sequence[str]) -> str:
-    return ", then\n".join(f"'{one}'" for one in commands)
+    return ", then\n".join(map(in_quotes, commands))
 
 
 def _advice(failure: Failure) -> str:
@@ -147,7 +148,7 @@ def _advice(failure: Failure) -> str:
     if not retry and not top.workflow_id:
         return f"a retry of {id_of(top)} would be refused now, but you can submit a new task"
     if not retry:  # whether it can run again depends on its workflow
-        return f"`coord workflow explain {shlex.quote(top.workflow_id)}` shows how to continue"
+        return f"{cited('coord workflow explain', top.workflow_id)} shows how to continue"
     if failure.has_unknown_effect:
         return (
             "only you can decide whether that effect has happened, so check the other system:\n"
@@ -194,15 +195,18 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         lines = consequences(change, rerun=rerun)
         if len(lines) > _MAX_CONSEQUENCES:
             lines[_MAX_CONSEQUENCES:] = ["and more, which --dry-run lists"]
-        command = f"coord task resolve {task.task_id} --{'rerun' if rerun else 'keep'}"
-        return "\n  ".join([f"{condition}run '{command}':", *lines])
+        command = command_line(
+            "coord task resolve", task.task_id, ("--rerun", rerun), ("--keep", not rerun)
+        )
+        return "\n  ".join([f"{condition}run {in_quotes(command)}:", *lines])
 
     if f". {REPEATABLE}" in change.reason:
         return choice("", rerun=True)
     choices, is_old = [], NOT_REPEATED in change.reason
     if changes_unfinished_effect(change):
         is_pinned = PINS_LABEL in task.spec.requires
-        move = f" run 'coord task retry {task.task_id} --latest'," if is_pinned else ""
+        latest = command_line("coord task retry", task.task_id, ("--latest", True))
+        move = f" run {in_quotes(latest)}," if is_pinned else ""
         choices.append(
             "if the effect has not happened, and the handler did not catch its failure, deploy it"
             f" with repeatable=True,{move} and explain this task again ({_REMOVE_REPEATABLE})"
@@ -216,5 +220,6 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         when = "the block may be repeated" if is_lock else "the changed calls must run again"
         choices.append(choice(f"if {when}, ", rerun=True))
     undo = "" if is_lock or is_old else "undo any change to the code, or "
-    last = f"otherwise {undo}end the run with 'coord task cancel {task.task_id}'"
+    cancel = command_line("coord task cancel", task.task_id)
+    last = f"otherwise {undo}end the run with {in_quotes(cancel)}"
     return "\n".join(["only you can decide how it continues:", *choices, last]) if choices else ""

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.advice import cited
 from coord.common.lost_locks import LOST_LOCK
 
 HANDLER_RAISES: Final = "the handler raises"
@@ -34,12 +35,13 @@ def keeping_helps(reason: str) -> bool:
 
 def remedy_for(task_id: str, reason: str) -> str:
     """Return the advice for an operator. It proposes a rerun only if a call must run again."""
+    rerun = cited("coord task resolve", task_id, ("--rerun", True))
     if reason.startswith(LOST_LOCK):
-        return f"`coord task resolve {task_id} --rerun` takes the lock again and repeats the block"
+        return f"{rerun} takes the lock again and repeats the block"
     if f". {REPEATABLE}" in reason:
-        return f"it resumes with `coord task resolve {task_id} --rerun`"
+        return f"it resumes with {rerun}"
     if keeping_helps(reason):
-        keep = f"`coord task resolve {task_id} --keep` if the recorded outcomes are still right"
+        keep = cited("coord task resolve", task_id, ("--keep", True))
         rollback = "" if NOT_REPEATED in reason else "after a rollback, or "
-        return f"it resumes {rollback}with {keep}"
+        return f"it resumes {rollback}with {keep} if the recorded outcomes are still right"
     return "it resumes after a rollback or a fix"

@@ -15,6 +15,7 @@ PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
 SHARED = (
+    "coord.common.advice",
     "coord.common.checksum",
     "coord.common.durations",
     "coord.common.escapes",
@@ -39,6 +40,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.audit_chain": (),
     "coord.common.tracing": (),
     "coord.core": ("coord.common.audit_chain",),
+    "coord.common.advice": (),
     "coord.common.checksum": (),
     "coord.common.cron": (),
     "coord.common.following_wait": (),

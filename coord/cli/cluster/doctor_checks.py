@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import math
-import shlex
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -26,6 +25,7 @@ from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.schedules.types import Schedule
 from coord.client.types import QueueInfo, RetentionPolicy
+from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.terminal.text import counted
 from coord.core.base.levels import BACKUPS_LEVEL
@@ -51,10 +51,10 @@ MAX_STALLED: Final = 10
 _MAX_SHOWN: Final = 10
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
 _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
-_UNREACHABLE_ADVICE: Final = "Start the node or check its network. If it is gone, run "
+_UNREACHABLE_ADVICE: Final = "Start the node or check its network."
 # `member replace` alone would leave the new node without a certificate.
 _REPLACE_SECURED: Final = (
-    "`coord member remove {node}`. Then add a node: run `coord token create --node NEW`, start it "
+    "{remove}. Then add a node: run `coord token create --node NEW`, start it "
     "on its host with `coord serve --join TOKEN --data-dir DIR`, and run `coord member promote "
     "NEW`. If the cluster accepts no join tokens, add it with `coord init --add` instead."
 )
@@ -224,19 +224,24 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
     secured = any(one.secured for one in up)
     for one in status.members:
         if not one.reachable:
-            remedy = _REPLACE_SECURED.format(node=one.id) if secured else "`coord member replace`."
+            remove = cited("coord member remove", one.id)
+            remedy = (
+                _REPLACE_SECURED.format(remove=remove) if secured else "`coord member replace`."
+            )
+            # Only a leader can change the members.
+            if_gone = f" If it is gone, run {remedy}" if evidence.has_leader else ""
             yield Result(
                 Status.PROBLEM,
                 one.note or f"no response at {one.address}",
-                "See the node's log." if one.note else _UNREACHABLE_ADVICE + remedy,
+                "See the node's log." if one.note else _UNREACHABLE_ADVICE + if_gone,
                 one.id,
             )
         elif one.role == "learner":
             yield Result(
                 Status.WARNING,
                 "is a learner and does not vote",
-                f"If it is new, run `coord member promote {one.id}`. A rebuilt node votes again "
-                "once it has caught up.",
+                f"If it is new, run {cited('coord member promote', one.id)}. A rebuilt node votes "
+                "again once it has caught up.",
                 one.id,
             )
         elif committed - one.applied_index > MAX_LAG_ENTRIES:
@@ -530,13 +535,18 @@ def _tokens(evidence: Evidence) -> Iterator[Result]:
         left_ms = one.expires_unix_ms - evidence.now_ms
         when = f"expires in {duration(left_ms)}" if left_ms > 0 else "has expired"
         days = (one.expires_unix_ms - one.created_unix_ms) // DAY_MS
-        roles = "".join(f" --role {shlex.quote(role)}" for role in one.roles)
+        create = cited(
+            "coord token create",
+            ("--user", one.user),
+            *[("--role", role) for role in one.roles],
+            ("--ttl", f"{days}d"),
+            ("--out", "FILE"),
+        )
         yield Result(
             Status.WARNING,
             f"token {one.id} of user {one.user} {when}",
-            f"Run `coord token create --user {shlex.quote(one.user)}{roles} --ttl {days}d --out "
-            "FILE`, with the program's --namespace if it has one, and deploy the file. If the "
-            f"token is unused, run `coord token revoke {one.id}`.",
+            f"Run {create}, with the program's --namespace if it has one, and deploy the file. "
+            f"If the token is unused, run {cited('coord token revoke', one.id)}.",
         )
     if (more := len(expiring) - _MAX_SHOWN) > 0:
         message = f"expiring as well: {counted(more, 'token')}"
@@ -726,15 +736,15 @@ def _schedules(evidence: Evidence) -> Iterator[Result]:
         return
     stuck = [one for one in schedules if _is_stuck(one, evidence.now_ms)]
     for one in stuck[:_MAX_SHOWN]:
-        name = shlex.quote(one.name)
         yield Result(
             Status.WARNING,
             f"schedule {one.name} is stuck in the future, because a leader's clock was ahead: its "
             f"next run is in {duration(one.next_unix_ms[0] - evidence.now_ms)}",
-            f"Once the clocks are correct, note its settings with `coord schedule get {name}`, and "
-            f"run `coord schedule delete {name}`. Then restart a worker that declares it, or run "
-            f"`coord schedule put {name}` with those settings. Due times that ran early will run "
-            "again.",
+            "Once the clocks are correct, note its settings with "
+            f"{cited('coord schedule get', one.name)}, and run "
+            f"{cited('coord schedule delete', one.name)}. Then restart a worker that declares it, "
+            f"or run {cited('coord schedule put', one.name)} with those settings. Due times that "
+            "ran early will run again.",
         )
     if (more := len(stuck) - _MAX_SHOWN) > 0:
         message = f"stuck as well: {counted(more, 'schedule')}"
@@ -763,8 +773,8 @@ def _cleanups(evidence: Evidence) -> Iterator[Result]:
         yield Result(
             Status.WARNING,
             f"the cleanups of dead task {run} have waited for over an hour",
-            f"Retry the task, or start them with `coord task cancel {run}`. The task option "
-            "clean_up_after_ms starts them automatically.",
+            f"Retry the task, or start them with {cited('coord task cancel', run)}. The task "
+            "option clean_up_after_ms starts them automatically.",
         )
     yield Result(Status.OK, "none has waited behind a dead task for an hour")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -28,6 +27,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.client.workflow_types import NodeState, Workflow, WorkflowState
+from coord.common.advice import Option, command_line
 from coord.common.remedies import RETRY_LATEST
 from coord.core.base.levels import DEEP_RETRIES_LEVEL
 
@@ -130,15 +130,21 @@ class Failure(NamedTuple):
     @property
     def commands(self) -> list[str]:
         """The commands that recover `top`, in order."""
-        commands = [_retry_command(one) for one in self.retried]
-        if self.outcome is not None:
-            commands[0] += f" --from {self.outcome.number}"
-        return commands
+        return self._commands(latest=False)
+
+    def _commands(self, *, latest: bool) -> list[str]:
+        start = None if self.outcome is None else self.outcome.number  # then only one is retried
+        return [
+            _retry_command(one, ("--from", start), ("--latest", latest)) for one in self.retried
+        ]
 
     @property
     def reruns(self) -> list[str]:
         """The commands for the tasks that `commands` will park, because they have lost a lock."""
-        return [f"coord task resolve {one.task_id} --rerun" for one in self.locked_out]
+        return [
+            command_line("coord task resolve", one.task_id, ("--rerun", True))
+            for one in self.locked_out
+        ]
 
     def as_json(self) -> dict[str, Any]:
         """Return the failure as it is shown to programs."""
@@ -189,7 +195,7 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     is_pinned = any(RETRY_LATEST in why.summary for _, why in explained)
     fix = [_latest_command(one, upward) if is_pinned else _retry_command(one) for one in retried]
     if failure.is_final:
-        fix = [one + " --latest" * is_pinned for one in failure.commands]
+        fix = failure._commands(latest=is_pinned)
     return failure._replace(fix_commands=tuple(fix))
 
 
@@ -314,7 +320,8 @@ async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     outcome = failure.call
     if failure.has_unknown_effect or _FAILED_REQUEST.search(task.last_error):
         return failure  # no outcome of this task is at fault
-    if f"`coord task retry {task.task_id} --from" not in task.last_error:  # see `Failure.is_final`
+    retry = command_line("coord task retry", task.task_id, ("--from", True))
+    if f"`{retry}" not in task.last_error:  # see `Failure.is_final`
         outcome = await fatal_outcome(client, task, entries, failure.call)
     if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
@@ -367,16 +374,16 @@ def is_node(run: AnyRun) -> bool:
     return isinstance(run, Task) and bool(run.workflow_id) and run.node not in _HANDLERS
 
 
-def _retry_command(run: AnyRun) -> str:
+def _retry_command(run: AnyRun, *options: Option) -> str:
     if isinstance(run, Task):
-        return f"coord task retry {run.task_id}"
-    return f"coord workflow redrive {shlex.quote(run.workflow_id)}"
+        return command_line("coord task retry", run.task_id, *options)
+    return command_line("coord workflow redrive", run.workflow_id)
 
 
 def _latest_command(run: AnyRun, upward: Sequence[AnyRun]) -> str:
     """A workflow moves with the task of its failed node."""
     tasks = [one for one in upward[: upward.index(run) + 1] if isinstance(one, Task)]
-    return f"{_retry_command(tasks[-1])} --latest" if tasks else _retry_command(run)
+    return _retry_command(tasks[-1], ("--latest", True)) if tasks else _retry_command(run)
 
 
 async def _has_deep_retries(client: Client) -> bool:

@@ -24,6 +24,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.types import Task, TaskState
 from coord.client.workflow_types import Workflow
+from coord.common.advice import cited
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -185,10 +186,15 @@ class _Mover:
                 # An older node ignores `park`, and therefore misses the source.
                 if error.reason != "LEVEL_TOO_LOW" and error.metadata.get("field") != "source":
                     raise
-                move = f"move {former} {target} --{kind_of(run)} {id_of(run)}"
+                move = cited(
+                    "coord deployment move",
+                    former,
+                    target,
+                    ("--task" if isinstance(run, Task) else "--workflow", id_of(run)),
+                )
                 raise FailedPreconditionError(
                     "--latest needs feature level 13 for a pinned run: upgrade every node, then run"
-                    f" `coord cluster level raise`. Until then, use `coord deployment {move}` and"
+                    f" `coord cluster level raise`. Until then, use {move} and"
                     " a plain retry, which returns to the old code if the new code does not fit",
                     "LEVEL_TOO_LOW",
                 ) from error
@@ -208,11 +214,12 @@ class _Mover:
                 "VERSION_NOT_FOUND",
             )
         if not found and PINS_LABEL in task.spec.requires:
+            options = (("--unpin", True), ("--task", task.task_id))
             raise self._denied or FailedPreconditionError(
                 f"task {task.task_id} has no current release, so nothing was changed. Start a"
                 f" worker with --pin-releases for {task.type!a} in queue {task.spec.queue!a}, or"
-                f" unpin the run with `coord deployment move {task.release} --unpin --task"
-                f" {task.task_id}`, and try again",
+                f" unpin the run with {cited('coord deployment move', task.release, *options)},"
+                " and try again",
                 "VERSION_NOT_FOUND",
             )
         return found[0] if found else ""

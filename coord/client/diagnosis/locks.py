@@ -12,13 +12,13 @@ from coord.client import CoordError, RunChange, TaskFilter, TaskState
 from coord.client.diagnosis.releases import pinned_notice
 from coord.client.runs.locks import lock_entry
 from coord.client.tasks.parked import for_each
+from coord.common.advice import cited
 
 if TYPE_CHECKING:
     from coord.client.client import Client
 
 _MAX_CHECKED: Final = 200  # tasks of a bulk retry, each of which costs a request
 _SHOWN_IDS: Final = 5
-_REMEDY: Final = "--rerun` takes the lock again and repeats the block's steps."
 
 
 async def is_locked_out(client: Client, task_id: str) -> bool:
@@ -37,8 +37,13 @@ async def lost_lock_notice(client: Client, task_id: str) -> str:
 def lost_lock_text(task_id: str) -> str:
     return (
         f"Task {task_id} has lost a lock that another holder has had since, so it cannot continue"
-        f" in that block. Once it is parked, `coord task resolve {task_id} {_REMEDY}"
+        f" in that block. Once it is parked, {_remedy(task_id)}"
     )
+
+
+def _remedy(task_id: str) -> str:
+    rerun = cited("coord task resolve", task_id, ("--rerun", True))
+    return f"{rerun} takes the lock again and repeats the block's steps."
 
 
 async def step_retry_notice(client: Client, change: RunChange, start: int) -> str:
@@ -58,7 +63,7 @@ async def step_retry_notice(client: Client, change: RunChange, start: int) -> st
                     return (
                         f"Task {task_id} has released lock {name!r} since entry {start}, so it"
                         " cannot repeat a step in that block. If it is parked for that,"
-                        f" `coord task resolve {task_id} {_REMEDY}"
+                        f" {_remedy(task_id)}"
                     )
     return await lost_lock_notice(client, task_id) if around else ""
 
@@ -95,5 +100,5 @@ async def bulk_retry_notice(client: Client, where: TaskFilter, *, latest: bool =
     return (
         "These tasks have lost a lock to another holder, so they cannot continue in that block:"
         f" {', '.join(found[:_SHOWN_IDS])}{more}.{unchecked} Once a task is parked,"
-        f" `coord task resolve TASK {_REMEDY} {pinned}"
+        f" {_remedy('TASK')} {pinned}"
     ).rstrip()

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coord.client.deployment_types import PINS_LABEL
 from coord.client.types import TaskState
+from coord.common.advice import cited
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -33,7 +34,7 @@ class Unserved(NamedTuple):
     def advice(self) -> str:
         return (
             "Start a worker with --pin-releases, or let any worker try them with"
-            f" `coord deployment move {self.release} --unpin`."
+            f" {cited('coord deployment move', self.release, ('--unpin', True))}."
         )
 
 

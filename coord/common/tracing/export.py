@@ -7,6 +7,7 @@ import os
 import threading
 from typing import Any, Final
 
+from coord.common.advice import command_line
 from coord.common.tracing.active import active_tracer
 
 _ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
@@ -72,8 +73,8 @@ def _exporter(name: str) -> Any:
     try:
         module = importlib.import_module(f"opentelemetry.exporter.otlp.proto.{kind}.trace_exporter")
     except ImportError:
-        package = f"opentelemetry-exporter-otlp-proto-{kind}"
-        raise ExportError(f"the {protocol} exporter is missing: pip install {package}") from None
+        install = command_line("pip install", f"opentelemetry-exporter-otlp-proto-{kind}")
+        raise ExportError(f"the {protocol} exporter is missing: {install}") from None
     return module.OTLPSpanExporter()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.advice import cited
 from coord.core.base.authors import TASK_TOKEN
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
@@ -64,18 +65,15 @@ def _unauthenticated(values: Values) -> str:
 
 
 def _unknown_join_token(values: Values) -> str:
-    node_id = values["node_id"]
-    return (
-        "the join token is unknown, expired or revoked: create a new one with `coord token create "
-        f"--node {node_id}`"
-    )
+    create = cited("coord token create", ("--node", values["node_id"]))
+    return f"the join token is unknown, expired or revoked: create a new one with {create}"
 
 
 def _used_join_token(values: Values) -> str:
-    node_id = values["node_id"]
+    create = cited("coord token create", ("--node", values["node_id"]))
     return (
-        "the join token was already used with another key: create a new one with `coord token "
-        f"create --node {node_id}`, and revoke the certificate that was issued for this one"
+        f"the join token was already used with another key: create a new one with {create},"
+        " and revoke the certificate that was issued for this one"
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.advice import Quoted, command_line
 from coord.core.base.paging import Step
 from coord.core.base.values import size_of
 from coord.core.boards.state import board_store, board_tables
@@ -52,10 +53,12 @@ def awaited_key(state: State, task_id: str, signal: str) -> Blocker | None:
     _, serial, name, key, _ = at
     workflow = board_tables(state).flows.workflows.get(serial)
     if workflow is None:
-        board, named = f"board {name!a}", ascii(name)
+        board = f"board {name!a}"
+        write = command_line("coord board set", Quoted(name), Quoted(key), "VALUE")
     else:
         board = f"the board of workflow {workflow.name[1]!a}"
-        named = f"--workflow {workflow.name[1]!a}"
+        owner = ("--workflow", Quoted(workflow.name[1]))
+        write = command_line("coord board set", owner, Quoted(key), "VALUE")
     why = f"a change of key {key!a} on {board}"
-    when = f"the key is written: coord board set {named} {key!a} VALUE"
+    when = f"the key is written: {write}"
     return Blocker("dependency", key, "WAITING", f"{WAITING_FOR}{why}", when)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.advice import cited
 from coord.core.base.refusal import Reason
 from coord.core.base.sentences import counted, duration_text, time_left_text
 from coord.core.explain.relatives import Relatives
@@ -27,7 +28,7 @@ def pause_of(info: TaskInfo) -> list[tuple[str, str]]:
     if not info.paused_by:
         return []
     who = "it" if info.paused_by == info.task_id else f"its ancestor {info.paused_by}"
-    said = f"{who} is paused until `coord task resume {info.paused_by}`"
+    said = f"{who} is paused until {cited('coord task resume', info.paused_by)}"
     if info.state is CLAIMED:
         said += ", and stops after its running steps (at its next wait on workers before 0.7.0)"
     return [("PAUSED", said)]
@@ -45,7 +46,7 @@ def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tu
         if child.cleanup and child.state == "dead":
             said = f"its cleanup {child.id} has failed"
             if not tables.tasks[serial_of(child.id)].release:  # a plain retry would use that code
-                said += f": retry it with `coord task retry {child.id}`"
+                said += f": retry it with {cited('coord task retry', child.id)}"
             found.append(("CLEANUP_FAILED", said))
     return found
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from coord.common.advice import Quoted, command_line
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
@@ -31,7 +32,7 @@ def awaited_lock(state: State, task: Task, signal: str) -> Blocker | None:
     if block is None:
         return None
     name = block.name[1]
-    when = f"it gets the lock: coord lock explain {name!a}"
+    when = f"it gets the lock: {command_line('coord lock explain', Quoted(name))}"
     return Blocker("lock", name, "WAITING", WAITING_FOR + _named(block), when)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from coord.common.advice import command_line
 from coord.core.auth.grants import Grants
 from coord.core.explain.blockers import sees
 from coord.core.mailboxes.state import mailbox_tables
@@ -33,7 +34,7 @@ def awaited_agents(
         if agent is None or agent.finished or not sees(caller, agent.queue):
             found[name] = Blocker("mailbox", name, "WAITING", why, "a task receives and replies")
         else:
-            when = f"it replies: coord task explain {agent.task_id}"
+            when = f"it replies: {command_line('coord task explain', agent.task_id)}"
             why = f"agent {agent.task_id} of {why}"
             found[name] = Blocker("agent", agent.task_id, "WAITING", why, when)
     return list(found.values())

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from coord.common.advice import cited, command_line
 from coord.common.records import NamedTuple
 from coord.common.remedies import NEEDS_PINS, NOT_REPEATED, RETRY_LATEST, remedy_for, split_advice
 from coord.core.auth.grants import Grants
@@ -254,10 +255,11 @@ def _way_to_fix(state: State, task: Task) -> str:
     if retry_refusal(state, task) or reason.startswith(LOST_LOCK_REASON) or NOT_REPEATED in reason:
         return ""
     if state.level >= PARKING_MOVE_LEVEL:  # for a failed task, the client finds the run to retry
-        retry = RETRY_LATEST if task.finished else f"`coord task retry {task.task_id} --latest`"
-        return f", so a fix in newer code needs {retry}"
-    scope = f"--task {task.task_id}" if task.flow is None else "--workflow ID"
-    return f", so a fix in the code needs `coord deployment move {task.release} NEW {scope}`"
+        retry = cited("coord task retry", task.task_id, ("--latest", True))
+        return f", so a fix in newer code needs {RETRY_LATEST if task.finished else retry}"
+    scope = ("--task", task.task_id) if task.flow is None else ("--workflow", "ID")
+    move = cited("coord deployment move", task.release, "NEW", scope)
+    return f", so a fix in the code needs {move}"
 
 
 def _uncounted(task: Task) -> list[tuple[str, str]]:
@@ -351,17 +353,19 @@ def _awaited(info: TaskInfo) -> list[Blocker]:
 
 
 def _blocker_of(task_id: str, name: str) -> Blocker:
-    what, when = "this signal", f"the signal is sent: coord task signal {task_id} {name}"
     if child := child_in_signal(name):
         name, what, when = child, "this child", "the child finishes"
     elif mailbox := mailbox_in(name):
         name, what = mailbox, "a message in this mailbox"
-        when = f"a message is sent: coord mailbox send {mailbox} VALUE"
+        when = f"a message is sent: {command_line('coord mailbox send', mailbox, 'VALUE')}"
     elif approval := approval_in(name):
         name, what = approval[1], "this approval"
-        when = f"a person decides: review it with coord task approvals {task_id}"
+        when = f"a person decides: review it with {command_line('coord task approvals', task_id)}"
     elif name.startswith(REPLY):
         name, what, when = f"request {name[len(REPLY) :]}", "a reply", "its receiver replies"
+    else:
+        what = "this signal"
+        when = f"the signal is sent: {command_line('coord task signal', task_id, name)}"
     return Blocker("dependency", name, "WAITING", f"its handler is waiting for {what}", when)
 
 

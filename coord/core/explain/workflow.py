@@ -8,6 +8,7 @@ from heapq import merge
 from itertools import islice
 from typing import Final
 
+from coord.common.advice import cited, command_line
 from coord.common.records import NamedTuple
 from coord.common.remedies import RETRY_LATEST
 from coord.core.auth.grants import Grants
@@ -30,7 +31,7 @@ from coord.core.workflows.data.conditions import doubts_about
 from coord.core.workflows.data.reading import waits_for_values
 from coord.core.workflows.definitions.graph import GONE, Graph, needed_of
 from coord.core.workflows.definitions.model import Approval, Child, Wait
-from coord.core.workflows.errors import command, not_resumable_text, workflow_not_found
+from coord.core.workflows.errors import not_resumable_text, workflow_not_found
 from coord.core.workflows.evaluation.cleanup import handler_spec
 from coord.core.workflows.lifecycle.keys import is_queued, turn_text
 from coord.core.workflows.operations.redrive import has_failed, plan_resume
@@ -142,7 +143,9 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
     pin = state.task_tables.releases.workflows.get(workflow.serial)
     if pin and pin.types and pin.target != ANY_RELEASE and has_failed(flow_tables(state), workflow):
-        move = f"`coord deployment move {pin.target or pin.release} NEW --workflow ID`"
+        move = cited(
+            "coord deployment move", pin.target or pin.release, "NEW", ("--workflow", "ID")
+        )
         if state.level >= PARKING_MOVE_LEVEL:
             move = f"{RETRY_LATEST} for a dead node's task, or {move}"
         text += f"; it is pinned to its release, so a fix in newer code needs {move}"
@@ -160,7 +163,7 @@ def _advice(state: State, workflow: Workflow) -> str:
         return f"Resuming it needs feature level {RESUME_LEVEL}"
     plan = plan_resume(tables, workflow, state.level)
     if not isinstance(plan, Rejected):
-        return f"Resume it with {command('redrive', plan[0].name[1])}"
+        return f"Resume it with {cited('coord workflow redrive', plan[0].name[1])}"
     values = dict(plan.metadata)
     if "run_id" in values:
         return f"It can be resumed once run {values['run_id']} of its schedule has finished"
@@ -195,8 +198,9 @@ def _why(
         ]
         return ("it is waiting for the nodes that its task added", tuple(added))
     if isinstance(does, Approval):
-        how = f"coord workflow decide {workflow.name[1]} {graph.nodes[place].name}"
-        return f"{_why_undecided(does, node)}; decide with {how} --approve or --reject", ()
+        run_id, name = workflow.name[1], graph.nodes[place].name
+        how = command_line("coord workflow decide", run_id, name, ("--approve", True))
+        return f"{_why_undecided(does, node)}; decide with {how} or --reject", ()
     if isinstance(does, Wait):
         names = " or ".join([ascii(name) for name in does.signals])
         return (
@@ -241,7 +245,7 @@ def _why_handlers(
             said = _why_task(state, workflow, [run.task], spec, now_ms, caller)
         elif run.state != NodeState.DONE:
             why = whole_reason(state, tables, workflow, run.why)
-            how = f"; retry it with coord task retry {task_id_of(run.task)}"
+            how = f"; retry it with {command_line('coord task retry', task_id_of(run.task))}"
             said = (why + how if run.task in state.tasks else why, ())
         if said is not None:
             found.append(NodeReason(run.name, NodeState(run.state), *said))
@@ -252,9 +256,10 @@ def _why_asking(state: State, workflow: Workflow, node_name: str, node: FlowNode
     dead, name = (int(Why.TASK), task_id_of(node.task)), workflow.name[1]
     why = whole_reason(state, flow_tables(state), workflow, dead)
     if node.task not in state.tasks:
-        skip = command("skip", name, node_name)
+        skip = cited("coord workflow skip", name, node_name)
         return f"{why}, and was deleted with its queue; run {skip}, or complete the node"
-    return f"{why}; run {command('retry', name, node_name)}, or skip or complete the node"
+    retry = cited("coord workflow retry", name, node_name)
+    return f"{why}; run {retry}, or skip or complete the node"
 
 
 def _why_blocked(state: State, workflow: Workflow, place: int, node: FlowNode) -> _Said:

@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.advice import cited
 from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
@@ -73,7 +74,7 @@ _DISCARDABLE: Final = frozenset({_STEP, _WAITED, int(EntryState.TIMED_OUT)})
 # The cluster delivers these once, so a run that discarded one would lose it or wait forever.
 _DELIVERED_ONCE: Final = (TASK_SIGNAL, WORKFLOW_SIGNAL, MAILBOX, REPLY, BOARD_SIGNAL)
 _TEXTS: Final = {
-    "state": "it is not parked; `coord task explain {0}` shows its state",
+    "state": "it is not parked; {explain} shows its state",
     "payload": "it is parked because its payload does not fit the handler; roll back, or deploy a"
     " handler that accepts the payload",
     "no_note": "its worker could not record what has changed; roll back, or cancel the task",
@@ -351,7 +352,8 @@ def _subject(command: ResolveTask) -> str:
 
 def _refusal_text(values: Values) -> str:
     task_id = values["task_id"]
-    return f"task {task_id} cannot be resolved: {_TEXTS[values['why']].format(task_id)}"
+    why = _TEXTS[values["why"]].format(explain=cited("coord task explain", task_id))
+    return f"task {task_id} cannot be resolved: {why}"
 
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {Reason.TASK_NOT_RESOLVABLE: _refusal_text}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from coord.common.advice import Quoted, cited
 from coord.common.records import NamedTuple
 from coord.core.base.sentences import counted, duration_text
 from coord.core.scheduling.lanes import ClassKey
@@ -254,20 +255,13 @@ def _shortage(one: Obstructed) -> str:
     # With reservations in the way, `spent` may belong to a period that has ended.
     if budget is not None and budget.spent >= budget.amount and not one.in_use:
         key = one.key[2] if one.key else ""
-        option = f"--key {_argument(key, 'KEY')} --budget" if key else "--amount"
-        return (
-            f"{_said(one)} has spent its budget of {budget.amount}"
-            f" (raise it with `coord limit set {_argument(one.limit.name[1], 'NAME')} {option} N`)"
-        )
+        options = [("--key", Quoted(key)), ("--budget", "N")] if key else [("--amount", "N")]
+        command = cited("coord limit set", Quoted(one.limit.name[1]), *options)
+        return f"{_said(one)} has spent its budget of {budget.amount} (raise it with {command})"
     why = f"{_said(one)} has less than {one.cost} of its budget left"
     if one.key is not None and budget is not None:
         why += f", out of {budget.amount}"
     return f"{why} (running tasks have reserved {one.in_use})" if one.in_use else why
-
-
-def _argument(text: str, placeholder: str) -> str:
-    """Quote a name for a shell, or return the placeholder if it would need escapes."""
-    return f"'{text}'" if ascii(text) == f"'{text}'" and "`" not in text else placeholder
 
 
 def _held_for_a_while(one: Obstructed) -> Blocker:
@@ -306,13 +300,13 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
     why = f"ordered key {key!a} is held by {holder}, which is {state}"
     why += f", and {ahead} more {'task is' if ahead == 1 else 'tasks are'} ahead" if ahead else ""
     if state == "parked":
-        why += f": `coord task explain {holder}` shows how to continue it"
+        why += f": {cited('coord task explain', holder)} shows how to continue it"
         return Blocker(CONCURRENCY, key, "KEY_BLOCKED", why, f"{holder} continues and finishes")
     if state != "dead":
         return Blocker(CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish")
-    remedy = f"run `coord task retry {holder}`"
+    remedy = f"run {cited('coord task retry', holder)}"
     if workflow:
         remedy = f"check whether its workflow {workflow!a} can be resumed"
-    advice = f"{remedy}, or run `coord task cancel {holder}` to skip it"
+    advice = f"{remedy}, or run {cited('coord task cancel', holder)} to skip it"
     when = f"{holder} completes or is cancelled"
     return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when)

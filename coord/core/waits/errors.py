@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.advice import cited
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.journal.approvals import Decision, Request
@@ -66,14 +67,14 @@ def _approval(values: Values) -> str:
 def _not_pending(values: Values) -> str:
     return (
         f"{_approval(values)} is not pending: {_NOT_PENDING[values['why']]}."
-        f" `coord task approvals {values['task_id']}` lists the pending ones"
+        f" {cited('coord task approvals', values['task_id'])} lists the pending ones"
     )
 
 
 def _ambiguous(values: Values) -> str:
     return (
         f"{_approval(values)} has {values['count']} pending requests: pass the ID of one, which"
-        f" `coord task approvals {values['task_id']}` shows"
+        f" {cited('coord task approvals', values['task_id'])} shows"
     )
 
 

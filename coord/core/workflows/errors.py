@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final
 
+from coord.common.advice import Quoted, cited
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.workflows.state.records import Why, Workflow
@@ -258,7 +259,7 @@ _INSTEAD: Final[dict[str, str]] = {
 }
 _SET_KEY: Final = (
     "; fork from an earlier node, or first give the key the value that the fork should start with:"
-    " `coord board set --workflow {3!a} {2!a} VALUE`"
+    " {3}"
 )
 _FORKS: Final = {
     "board_mixed": "a node that would run again wrote board key {2!a}, and an update that the fork"
@@ -318,25 +319,14 @@ def _workflow_ended(values: Values) -> str:
     name, state = values["workflow"], values["state"]
     text = f"workflow {name!a} is {state}, so it no longer accepts this request"
     if state in {"failed", "timed_out"}:
-        return f"{text}; {command('explain', name)} shows how to resume it"
+        return f"{text}; {cited('coord workflow explain', name)} shows how to resume it"
     return text
-
-
-def command(verb: str, *words: str) -> str:
-    """Return a command of `coord workflow` in backticks, ready to paste into a shell."""
-    return f"`coord workflow {verb} {' '.join([_quoted(word) for word in words])}`"
-
-
-def _quoted(word: str) -> str:
-    if word.isascii() and all(one.isalnum() or one in "-_./:@+=," for one in word):
-        return word
-    return "'" + word.replace("'", "'\\''") + "'"
 
 
 def not_resumable_text(values: Values) -> str:
     """Return why a workflow cannot be resumed, and what to do instead."""
     name, obstacle, subject = values["workflow"], values["obstacle"], values["subject"]
-    fork = command("fork", name, values["fork"])
+    fork = cited("coord workflow fork", name, values["fork"])
     if obstacle == Obstacle.STOPPING:
         return f"workflow {name!a} is still stopping its tasks: try again when it has stopped"
     if obstacle == Obstacle.HANDLERS:
@@ -347,7 +337,8 @@ def not_resumable_text(values: Values) -> str:
     if obstacle == Obstacle.KEPT:
         return (
             f"node {subject!a} is not what stopped workflow {name!a}: resume the workflow with"
-            f" {command('redrive', name)}, or run the node again in a new one with {fork}"
+            f" {cited('coord workflow redrive', name)}, or run the node again in a new one with"
+            f" {fork}"
         )
     where = "it" if subject == name else f"its child {subject!a}"
     why = _OBSTACLES[Obstacle(obstacle)].format(subject, where=where, state=values["state"].lower())
@@ -358,8 +349,10 @@ def not_resumable_text(values: Values) -> str:
 
 def _bad_fork(values: Values) -> str:
     name, node = values["workflow"], values["node"]
-    instead = command("fork", name, values["instead"])
-    why = _FORKS[values["why"]].format(node, instead, values["instead"], name)
+    instead = cited("coord workflow fork", name, values["instead"])
+    key = Quoted(values["instead"])  # if the obstacle is on the board
+    set_key = cited("coord board set", ("--workflow", Quoted(name)), key, "VALUE")
+    why = _FORKS[values["why"]].format(node, instead, key, set_key)
     return f"workflow {name!a} cannot be forked: {why}"
 
 

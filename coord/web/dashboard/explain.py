@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import ast
 import re
-import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -37,6 +36,7 @@ from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.tasks.parked import is_resolvable
+from coord.common.advice import command_line
 from coord.web.dashboard import formats
 from coord.web.dashboard.failures import failure_links, run_link
 from coord.web.dashboard.links import Input, Link, Remedy, sentence
@@ -321,8 +321,10 @@ class _Walk:
 
     def _more_workers(self, queue: str, text: str = "None is connected. Start one:") -> Link:
         namespace = self._visit.namespace
-        prefix = f"COORD_NAMESPACE={shlex.quote(namespace)} " if namespace else ""
-        command = f"{prefix}agentnode run MODULE --queues {shlex.quote(queue)}"
+        variables = {"COORD_NAMESPACE": namespace} if namespace else {}
+        command = command_line(
+            "agentnode run", "MODULE", ("--queues", queue), environment=variables
+        )
         return Link(f"Workers for {queue}", text, self._url("workers"), command=command, root=True)
 
     async def _workers(self, queue: str, blocker: Blocker) -> Link:

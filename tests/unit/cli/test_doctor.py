@@ -405,7 +405,8 @@ def test_an_unfinished_restore_is_not_mistaken_for_an_outage(
     findings = examine(evidence({"reachable": False}, status=status))
     said = " ".join(f"{one.message} {one.advice}" for one in findings if one.check == "quorum")
     assert ("the restore is not complete; 2 of 3 members reachable (not n3)" in said) == restoring
-    assert ("coord recover" in said) == ("member remove" in said) == (not restoring)
+    assert ("coord recover" in said) == (not restoring)
+    assert "coord member" not in said  # only a leader can change the members
 
 
 def test_a_lost_node_without_tls_is_replaced_with_one_command() -> None:

@@ -159,15 +159,18 @@ async def test_a_spent_budget_names_the_command_that_raises_it(cluster):
         assert len(await client.tasks.claim([name])) == 1
 
 
-@pytest.mark.parametrize("tenant", ["o'neil $(date)", "zoë", "a`b"])
-async def test_that_command_has_no_tenant_that_a_shell_could_misread(cluster, tenant):
+@pytest.mark.parametrize(
+    ("tenant", "shown"),
+    [("o'neil $(date)", r"'o'\''neil $(date)'"), ("zoë", "'zoë'"), ("a`b", r"$'a\140b'")],
+)
+async def test_that_command_has_no_tenant_that_a_shell_could_misread(cluster, tenant, shown):
     client, options = cluster.client, {"limits": {"each": 10}, "labels": {"tenant": tenant}}
     await client.limits.set("each", budget=Budget(10), by="tenant")
     await client.tasks.submit("q", b"", **options)
     await client.tasks.complete(*await client.tasks.claim(["q"]))
     waiting = await client.tasks.submit("q", b"", **options)
     said = (await client.tasks.explain(waiting.task_id)).summary
-    assert "`coord limit set 'each' --key KEY --budget N`" in said
+    assert f"`coord limit set 'each' --key {shown} --budget N`" in said
 
 
 async def test_the_fallback_is_mentioned_only_after_a_deploy() -> None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.advice import cited
 from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.lines import Line
@@ -175,4 +176,4 @@ def turn_text(tables: FlowTables, workflow: Workflow) -> str:
 
 def _remedy(blocking: Workflow) -> str:
     name = blocking.name[1]
-    return f"resume or fork that run, or skip it with `coord workflow cancel {name}`"
+    return f"resume or fork that run, or skip it with {cited('coord workflow cancel', name)}"

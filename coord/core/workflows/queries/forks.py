@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.advice import Quoted, cited
 from coord.core.state import State
 from coord.core.workflows.state.records import EventKind
 from coord.core.workflows.state.tables import flow_tables
@@ -24,6 +25,6 @@ def warning_of_fork(state: State, serial: int) -> str:
                 f"the board of fork {fork.name[1]!a} is a copy of the current board of"
                 f" {fork.forked_from!a}, and may hold later writes: those of the nodes that run"
                 f" again could not be undone{example}. Check it with"
-                f" `coord board show --workflow {fork.name[1]!a}`"
+                f" {cited('coord board show', ('--workflow', Quoted(fork.name[1])))}"
             )
     return ""
