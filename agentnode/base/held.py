@@ -51,9 +51,12 @@ def margin_s(time_s: float) -> float:
     return min(time_s / 10, _MAX_MARGIN_S)
 
 
-def is_cancellation(detail: str) -> bool:
-    """Return whether a lease has ended because its task was cancelled, which is no fault."""
-    return detail.partition(":")[0] == "cancelled"
+class Loss(StrEnum):
+    """What has ended a lease."""
+
+    CANCELLED = "cancelled"  # the task was, which is no fault
+    TIMED_OUT = "timed_out"
+    OTHER = "other"
 
 
 class CancelReason(StrEnum):
@@ -106,6 +109,7 @@ class HeldTask:
         self.cancelled = threading.Event()
         self.cancel_reason: CancelReason | None = None
         self.cancel_detail = ""
+        self.loss = Loss.OTHER
         # When the task will be taken away, on the local monotonic clock: its workflow is being
         # stopped. What is committed until then still counts.
         self.ends_at: float | None = None
@@ -185,12 +189,12 @@ class HeldTask:
         if self.is_cancelled:
             raise self.cancellation()
 
-    def cancel(self, reason: CancelReason, detail: str = "") -> None:
+    def cancel(self, reason: CancelReason, detail: str = "", loss: Loss = Loss.OTHER) -> None:
         """Tell the handler to stop. The first reason stays, but a lost lease overrides it."""
         if reason is CancelReason.LEASE_LOST:
             if self.lost:
                 return
-            self.lost = True
+            self.lost, self.loss = True, loss
         elif self.cancel_reason is not None or (self.has_failed and reason is CancelReason.DRAIN):
             return
         self.cancel_reason = reason

@@ -20,6 +20,7 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.interpreter.tracebacks import format_frames
+from coord.common.causes import OF_REPLAY, ReturnCause
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import Commit
 
@@ -64,12 +65,17 @@ class Stopped:
 class Unhandled:
     """A task that this worker cannot handle, although another one may. It has no handler for it,
     the payload does not fit the code whose fingerprint is `rejected_by`, or the cluster is full.
-    `changed` means that this code or its configuration contradicts what the run has recorded."""
+    The `cause` tells the cluster which of these it is."""
 
     reason: str
     rejected_by: str = ""
-    changed: bool = False
+    cause: str = ReturnCause.OTHER
     delay_ms: int = 0  # until the task is ready again; 0 means a growing backoff
+
+    @property
+    def changed(self) -> bool:
+        """True if the replay cannot continue, for example because the code has changed."""
+        return self.cause in OF_REPLAY
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,6 +121,7 @@ class HeldTasksApi(Protocol):
         reason: str = "",
         rejected_by: str = "",
         restart: Restart | None = None,
+        cause: str = "",
     ) -> object: ...
 
 

@@ -46,6 +46,7 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.tasks.recovery.retrying import retry_child
+from coord.common.released_messages import ABANDONED, is_cancelled_by_parent
 from coord.common.tracing.baggage import with_baggage
 from coord.core.base.levels import CHILDREN_LEVEL, DEEP_RETRIES_LEVEL, OUTLASTING_LEVEL
 
@@ -53,7 +54,6 @@ R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
-_ABANDONED: Final = "its parent has cancelled the call"
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
 
@@ -349,9 +349,8 @@ class ChildCall(Generic[R]):
         if run.held.claim.feature_level < DEEP_RETRIES_LEVEL or is_offline:
             return False
         # An earlier attempt may have cancelled it on its way out, as `TaskGroup` does.
-        reasons = (_ABANDONED, f"its parent {run.held.claim.task_id} was cancelled")
         cancelled = not self._calls["cancel"] and (
-            any(reason in failure.last_error for reason in reasons)
+            self._is_abandoned(failure)
             or (Kind.STEP, f"child {child_id} cancel 1") in run.history.outcomes
         )
         try:
@@ -362,12 +361,15 @@ class ChildCall(Generic[R]):
             run.warn_once(f"retry {child_id}", f"child {child_id} cannot be retried: {error}")
             return False
 
+    def _is_abandoned(self, failure: _Failure) -> bool:
+        parent_id, is_task = self._run.held.claim.task_id, isinstance(failure, TaskFailedError)
+        return is_cancelled_by_parent(failure.last_error, parent_id, is_whole=is_task)
+
     async def _revived(self, failure: Exception) -> bool:
         """Retry a task that was cancelled only because an earlier attempt of this parent no longer
         needed it. Otherwise no retry of the parent could succeed."""
         held = self._run.held
-        reasons = (_ABANDONED, f"its parent {held.claim.task_id} was cancelled")
-        if not isinstance(failure, TaskFailedError) or failure.last_error not in reasons:
+        if not isinstance(failure, TaskFailedError) or not self._is_abandoned(failure):
             return False
         if self._is_of_source(failure.task_id):
             return False
@@ -396,7 +398,7 @@ class ChildCall(Generic[R]):
         submitted = await asyncio.gather(*self._submitting, return_exceptions=True)
         ids = [*dict.fromkeys([*self.ids, *[one for one in submitted if isinstance(one, str)]])]
         try:
-            await self._cancel(ids, _ABANDONED)
+            await self._cancel(ids, ABANDONED)
         except CoordError as error:
             get_logger("agentnode.task").warning(
                 "could not cancel the child of a cancelled call",

@@ -6,7 +6,6 @@ are followed."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Final
@@ -23,9 +22,9 @@ from coord.client import (
     UnimplementedError,
     WorkflowState,
 )
+from coord.common import released_messages
 from coord.core.base.levels import DEEP_RETRIES_LEVEL
 
-_DEAD_TASK: Final = re.compile(r"task (\S+) is dead: ")
 _MAX_SIBLINGS: Final = 10_000
 
 
@@ -71,11 +70,11 @@ class Retrier:
     async def _children(self, parent: Task) -> bool:
         if not parent.relatives.child_count or await self._is_left_to_worker():
             return False
-        retried = False
+        retried, named = False, released_messages.failed_runs(parent.last_error)
         for one in parent.relatives.children:
-            if one.is_workflow and f"workflow {one.id} " in parent.last_error:
+            if one.is_workflow and ("workflow", one.id) in named:
                 retried |= await self._workflow(one.id)
-        for task_id in dict.fromkeys(_DEAD_TASK.findall(parent.last_error)):
+        for task_id in dict.fromkeys(one for kind, one in named if kind == "task"):
             with suppress(NotFoundError):
                 child = await self._get(task_id)
                 if child.relatives.parent_task_id == parent.task_id and await self._task(child):

@@ -25,6 +25,7 @@ from coord.client import Client, Credentials
 from coord.client.runs.recordings import Recording, RecordingError
 from coord.client.transport.read_only import on_refused_write
 from coord.common import clock
+from coord.common.released_messages import used_closed_client
 
 _EVER_MS: Final = 366 * 86_400_000
 _WRITES: Final = "the handler writes to the cluster outside a step, which a replay refuses"
@@ -95,7 +96,7 @@ async def attempt(
         held.drop_callbacks()
     if task.done():
         made.outcome = Stopped() if task.cancelled() else task.result()
-    if client is None and "the client is closed" in getattr(made.outcome, "error", ""):
+    if client is None and used_closed_client(getattr(made.outcome, "error", "")):
         made.obstacle = _READS
     if recording.lacks_baggage and handler.middleware:
         _blame_baggage(made)
@@ -122,7 +123,7 @@ def _blame_baggage(made: Attempt) -> None:
         error = outcome.error.partition("\n")[0]
         made.obstacle = f"the code raises {error} {_NO_BAGGAGE}"
     elif isinstance(outcome, Unhandled) and outcome.changed:
-        made.outcome = Unhandled(f"{outcome.reason} {_NO_BAGGAGE}", changed=True)
+        made.outcome = Unhandled(f"{outcome.reason} {_NO_BAGGAGE}", cause=outcome.cause)
 
 
 async def _run(handler: Handler, made: Attempt, previews: bool) -> Outcome | None:

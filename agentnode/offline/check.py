@@ -27,7 +27,6 @@ from agentnode.releases.preview import Fallbacks
 from agentnode.replay.choosing import shows_strict_rules
 from agentnode.replay.journal.lease_paths import portable
 from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
-from coord.client.journal_types import CHANGED_REASON
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager
 from coord.client.runs.recordings import (
@@ -38,7 +37,9 @@ from coord.client.runs.recordings import (
     recording_of,
     unfinished_tasks,
 )
-from coord.common.lost_locks import LOST_LOCK
+from coord.client.tasks.convert import park_cause
+from coord.common import released_messages
+from coord.common.causes import ReturnCause
 from coord.core.base.levels import STRICT_LEVEL
 from coord.pb.mailbox_pb2 import ListMailboxesRequest
 from coord.pb.task_pb2 import TaskInfo
@@ -287,8 +288,8 @@ class Check:
         runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
-        elif info.parked.startswith(CHANGED_REASON + LOST_LOCK):
-            reason = info.parked.removeprefix(CHANGED_REASON)
+        elif park_cause(info) == ReturnCause.LOST_LOCK:
+            reason = released_messages.shown_reason(info.parked, ReturnCause.LOST_LOCK)
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason

@@ -36,8 +36,8 @@ from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.worker import Worker
 from coord.client import ClaimedTask, Client
-from coord.client.deployment_types import STAYS_REASON, UNUSABLE_REASON
-from coord.common.lost_locks import LOST_LOCK
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import STAYS, UNUSABLE
 from coord.core.base.levels import PINS_LEVEL, RELEASES_LEVEL
 
 _WAIT_S: Final = 2.0  # for a release's turn, while the task occupies a slot
@@ -127,7 +127,7 @@ class ReleaseRunner:
             if claim.is_bound and await self._store.lacks(claim.release, claim.queue, claim.type):
                 held.claim = claim._replace(is_bound=False)  # a task of another application
             elif claim.is_bound and not claim.release_problem:
-                return Unhandled(f"{STAYS_REASON}that release has created it", delay_ms=1)
+                return _stays("that release has created it")
         except CoordError as error:
             return Unhandled(f"its release could not be fetched: {error}")
         if self._current.handler_of(held) is None:
@@ -138,7 +138,7 @@ class ReleaseRunner:
             return outcome
         reason = outcome.reason
         if claim.release and not claim.release_problem:
-            return Unhandled(STAYS_REASON + reason.partition(". ")[0], delay_ms=1)
+            return _stays(reason.partition(". ")[0])
         if claim.release and not _has_lost_lock(outcome):  # no code can continue that
             reason = _cut(reason, _MAX_REASON_CHARS).removesuffix(".")
             reason += f". Its release {claim.release} cannot continue it: {claim.release_problem}"
@@ -149,15 +149,16 @@ class ReleaseRunner:
         """In a rolling deploy, the release's own workers may have the libraries or the key that
         this one lacks."""
         reason = f"its release {claim.release} cannot start: {problem}"
+        cause = ReturnCause.RELEASE_CANNOT_START
         if (claim.is_bound or self._pins) and not claim.release_problem:
             live = [one.name for one in await self._client.deployments.releases() if one.workers]
             if claim.release in live and not await self._store.lacks(
                 claim.release, claim.queue, claim.type
             ):
-                return Unhandled(reason, delay_ms=_RETURN_MS)
+                return Unhandled(reason, cause=cause, delay_ms=_RETURN_MS)
         if self._pins and claim.is_bound:
-            return Unhandled(reason, self._own.archive.manifest.name)
-        return Unhandled(UNUSABLE_REASON + problem, delay_ms=1)
+            return Unhandled(reason, self._own.archive.manifest.name, cause)
+        return _leaves(problem)
 
     async def _run_behind(self, held: HeldTask, services: ContextServices) -> Outcome:
         claim = held.claim
@@ -197,7 +198,7 @@ class ReleaseRunner:
                 "the run does not fit it either, so a setting or a file outside the release may"
                 f" have changed ({reason})"
             )
-        return Unhandled(UNUSABLE_REASON + _cut(reason, _MAX_PROBLEM_CHARS), delay_ms=1)
+        return _leaves(_cut(reason, _MAX_PROBLEM_CHARS))
 
     def _crashed(self, task_id: str, crash: Crash) -> Outcome:
         """Only a task that had the process to itself uses an attempt."""
@@ -234,7 +235,15 @@ class ReleaseRunner:
 
 
 def _has_lost_lock(outcome: Unhandled) -> bool:
-    return outcome.changed and outcome.reason.startswith(LOST_LOCK)
+    return outcome.cause == ReturnCause.LOST_LOCK
+
+
+def _stays(why: str) -> Unhandled:
+    return Unhandled(STAYS + why, cause=ReturnCause.STAYS_ON_RELEASE, delay_ms=1)
+
+
+def _leaves(problem: str) -> Unhandled:
+    return Unhandled(UNUSABLE + problem, cause=ReturnCause.RELEASE_UNUSABLE, delay_ms=1)
 
 
 def _cut(text: str, most: int) -> str:

@@ -162,7 +162,7 @@ class RegistryRunner:
             return replace(outcome, unused_budgets=_metered_budgets(handler))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)
-            return Unhandled(outcome.reason, code, outcome.changed)
+            return Unhandled(outcome.reason, code, outcome.cause)
         return outcome
 
 

@@ -22,7 +22,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from agentnode.base import identity, logs
-from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.held import CancelReason, HeldTask, Loss
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
@@ -186,7 +186,7 @@ class _Worker:
         elif "paused" in message:
             held.is_paused = message["paused"]
         elif "cancel" in message:
-            held.cancel(CancelReason(message["cancel"]), message["detail"])
+            held.cancel(CancelReason(message["cancel"]), message["detail"], Loss(message["loss"]))
         else:
             held.lease_start = message["lease_start"]
             self.draining = message["draining"]

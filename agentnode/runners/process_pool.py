@@ -283,8 +283,8 @@ class _Apart:
     def _cancel(self) -> None:
         if self._ending.done():
             return
-        news = {"cancel": self.held.cancel_reason, "detail": self.held.cancel_detail}
-        self._say(news)
+        held = self.held
+        self._say({"cancel": held.cancel_reason, "detail": held.cancel_detail, "loss": held.loss})
         self._killing = asyncio.create_task(self._kill_after_grace())
 
     async def _kill_after_grace(self) -> None:

@@ -141,8 +141,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
             }
         case Failed(error, retryable, retry_after_ms, fault, overloaded, unused):
             return {"failed": [error, retryable, retry_after_ms, fault, overloaded, list(unused)]}
-        case Unhandled(reason, rejected_by, changed, delay_ms):
-            return {"unhandled": [reason, rejected_by, changed, delay_ms]}
+        case Unhandled(reason, rejected_by, cause, delay_ms):
+            return {"unhandled": [reason, rejected_by, cause, delay_ms]}
         case Suspended(waits_for):
             return {"suspended": waits_for}
         case Restarted(state, form, labels, tenant):

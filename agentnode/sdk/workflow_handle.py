@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from functools import partial
@@ -31,6 +30,7 @@ from coord.client.workflows.definitions import AnyDefinition
 from coord.client.workflows.ending import check_handlers_finished, check_has_result
 from coord.client.workflows.waiting import Waiter, revision_of
 from coord.client.workflows.workflows import Workflows
+from coord.common import released_messages
 from coord.common.escapes import escape_text
 from coord.workflow.problems import did_you_mean
 
@@ -92,10 +92,11 @@ class WorkflowHandle(Generic[R]):
 
     async def _add_traceback(self, error: WorkflowFailedError) -> None:
         """A workflow's error has only the first line of its failed task's error."""
-        if found := re.search(r"task (t\d+) did not complete", error.message):
+        named = released_messages.failed_runs(error.message)
+        if task_id := next((one for kind, one in named if kind == "task"), ""):
             with suppress(CoordError):  # the task may be purged, or hidden from this user
                 tasks = (await self._connections.client()).tasks
-                task = await tasks.get(found[1], omit_payload=True, omit_large=True)
+                task = await tasks.get(task_id, omit_payload=True, omit_large=True)
                 if rest := task.last_error.partition("\n")[2]:
                     error.add_note(escape_text(rest))
 

@@ -27,12 +27,12 @@ import math
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 
-from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report, is_cancellation
+from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Loss, Report
 from agentnode.base.logs import get_logger
 from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
-from coord.common.lost_locks import STILL_RUNNING
+from coord.common.released_messages import STILL_RUNNING
 from coord.core.base.levels import STOPPING_LEVEL
 
 # The size of the checkpoints in one call, well below the largest message that a node accepts.
@@ -99,11 +99,11 @@ class Heartbeats:
         if due < self._due[held.key]:
             self._set_due(held, due)
 
-    def lost(self, task_id: str, fencing_token: int, detail: str) -> None:
+    def lost(self, task_id: str, fencing_token: int, detail: str, loss: Loss = Loss.OTHER) -> None:
         """Give up a lease that the cluster says is over."""
         held = self._held.get((task_id, fencing_token))
         if held is not None:
-            self._lose(held, detail)
+            self._lose(held, detail, loss)
 
     def renewed(self, keys: Sequence[tuple[str, int]], sent_at: float) -> None:
         """Take note that the keeper has renewed these leases, with a call that it sent at that
@@ -251,7 +251,7 @@ class Heartbeats:
         else:
             self._lose(held, "no heartbeat succeeded before its lease expired")
 
-    def _lose(self, held: HeldTask, detail: str) -> None:
+    def _lose(self, held: HeldTask, detail: str, loss: Loss = Loss.OTHER) -> None:
         if not held.activity.has_locks:
             self.remove(held)
         if held.settling or held.lost:
@@ -259,11 +259,11 @@ class Heartbeats:
             held.lost = True
             return
         facts = {**held.log_fields, "fencing_token": held.claim.fencing_token, "detail": detail}
-        if is_cancellation(detail):
+        if loss is Loss.CANCELLED:
             self._log.info("task cancelled", **facts)
         else:
             self._log.warning("lease lost", **facts)
-        held.cancel(CancelReason.LEASE_LOST, detail)
+        held.cancel(CancelReason.LEASE_LOST, detail, loss)
 
 
 def is_late(held: HeldTask) -> bool:

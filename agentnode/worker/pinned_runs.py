@@ -13,7 +13,6 @@ from agentnode.base.logs import get_logger
 from coord.client import Client, CoordError, Task, TaskState
 from coord.client.deployment_types import PINS_LABEL
 from coord.client.diagnosis.unserved import Unserved
-from coord.common.remedies import NEEDS_PINS
 
 _FIRST_PAUSE_S: Final = 1
 _MAX_PAUSE_S: Final = 600
@@ -36,7 +35,7 @@ async def _check(client: Client, queue: str) -> bool:
     try:
         if (task := await _pinned_task(client, queue)) is None:
             return False
-        if NEEDS_PINS not in (await client.tasks.explain(task.task_id)).summary:
+        if (await client.tasks.explain(task.task_id)).lead.remedy != "PIN_RELEASES":
             return True
     except CoordError as error:
         return error.retryable or error.reason == "TASK_NOT_FOUND"

@@ -18,7 +18,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, cast
 
-from agentnode.base.held import LOST_REASONS, SIGNALLED, CancelReason, HeldTask, is_cancellation
+from agentnode.base.held import LOST_REASONS, SIGNALLED, CancelReason, HeldTask, Loss
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -41,11 +41,11 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
-from coord.client.deployment_types import STAYS_REASON
-from coord.client.journal_types import CHANGED_REASON
+from coord.common.causes import ReturnCause
 from coord.common.durations import backoff
 from coord.common.pointers import MAX_INLINE_BYTES
 from coord.common.records import dataclass
+from coord.common.released_messages import CHANGED
 from coord.core.base.levels import PARKING_LEVEL, STOPPING_LEVEL
 from coord.pb.task_pb2 import Restart
 
@@ -95,9 +95,8 @@ class Settlement:
         if isinstance(outcome, Suspended):
             return Ending("task waits", facts={"waits_for": outcome.waits_for})
         if held.lost:
-            detail = held.cancel_detail
-            level = logging.INFO if is_cancellation(detail) else logging.WARNING
-            return Ending(_DROPPED, level, {"reason": detail})
+            level = logging.INFO if held.loss is Loss.CANCELLED else logging.WARNING
+            return Ending(_DROPPED, level, {"reason": held.cancel_detail})
         if held.was_signalled():
             await self._store_last_checkpoint(held)
             return await self.give_back(held, f"{CancelReason.DRAIN}: {SIGNALLED}")
@@ -107,7 +106,7 @@ class Settlement:
             return await self._restart(held, outcome)
         if isinstance(outcome, Unhandled):
             if outcome.changed:
-                outcome = Unhandled(CHANGED_REASON + outcome.reason, self._own_fingerprint, True)
+                outcome = Unhandled(CHANGED + outcome.reason, self._own_fingerprint, outcome.cause)
             parks = outcome.rejected_by and held.claim.feature_level >= PARKING_LEVEL
             return await (self._park if parks else self._pass_on)(held, outcome)
         if held.cancel_reason is CancelReason.DRAIN:
@@ -140,21 +139,22 @@ class Settlement:
         if not outcome.changed:
             await self._store_last_checkpoint(held)
         delay_ms = outcome.delay_ms or self._returns.next_delay_ms(held.claim.task_id)
-        refusal = await _deliver(
-            held, lambda: self._tasks.release(held.claim, delay_ms=delay_ms, reason=outcome.reason)
+        release = partial(
+            self._tasks.release, held.claim, reason=outcome.reason, cause=outcome.cause
         )
+        refusal = await _deliver(held, partial(release, delay_ms=delay_ms))
         facts = {"reason": outcome.reason, "delay_ms": delay_ms}
         level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
-        if outcome.reason.startswith(STAYS_REASON):
+        if outcome.cause == ReturnCause.STAYS_ON_RELEASE:
             level, facts = logging.INFO, {"reason": outcome.reason, "release": held.claim.release}
         return _refused(refusal) or Ending("task passed on", level, facts)
 
     async def _park(self, held: HeldTask, outcome: Unhandled) -> Ending:
         """Release the task for workers with other code. The attempt does not count."""
         release = partial(
-            self._tasks.release, held.claim, reason=outcome.reason, rejected_by=outcome.rejected_by
+            self._tasks.release, held.claim, reason=outcome.reason, cause=outcome.cause
         )
-        refusal = await _deliver(held, release)
+        refusal = await _deliver(held, partial(release, rejected_by=outcome.rejected_by))
         level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
         return _refused(refusal) or Ending("task parked", level, {"reason": outcome.reason})
 

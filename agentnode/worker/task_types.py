@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import hashlib
 import inspect
-import re
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from math import inf
@@ -28,6 +27,7 @@ from coord.client import Client, InvalidArgumentError, NotFoundError, Permission
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
 from coord.common.records import dataclass
+from coord.common.released_messages import refused_type
 from coord.common.task_options.table import OPTIONS
 from coord.pb import task_type_pb2 as pb
 
@@ -187,8 +187,8 @@ def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> boo
     """Remove what the cluster has refused, so that the other types still get their options. Return
     whether anything was removed."""
     size = request.ByteSize()
-    if (item := re.match(r"types\[(\d+)\]", error.message)) and len(request.types) > 1:
-        name = request.types.pop(int(item[1])).name
+    if (position := refused_type(error.message)) is not None and len(request.types) > 1:
+        name = request.types.pop(position).name
         log.warning("could not declare a task's options", type=name, error=str(error))
     elif error.reason == "TOO_LARGE":
         for one in request.types:

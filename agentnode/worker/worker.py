@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import nullcontext
 from typing import Any, Protocol, TypeVar, cast
 
-from agentnode.base.held import CancelReason, HeldTask, margin_s
+from agentnode.base.held import CancelReason, HeldTask, Loss, margin_s
 from agentnode.base.lending import Lender
 from agentnode.base.logs import escape_by_default, get_logger
 from agentnode.base.lost_hooks import warn_of_lost_hooks
@@ -67,9 +67,10 @@ from agentnode.worker.startup import (
 from agentnode.worker.subscribers import serve_subscribers
 from agentnode.worker.task_types import TypeDeclarer
 from agentnode.workspace.disk import remove_leftovers
-from coord.client import Client, TaskHandle
+from coord.client import Client, TaskHandle, TaskState
 from coord.client.deployment_types import PINS_LABEL, AppVersion
 from coord.common import clock
+from coord.common.causes import TIMEOUTS
 from coord.common.tracing.active import active_tracer
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
@@ -348,7 +349,10 @@ class Worker:
         """Cancel the handler of a task whose lease is over, as the stream reports."""
         state = lost.state.name.lower()
         detail = f"{state}: {lost.reason}" if lost.reason else state
-        self._heartbeats.lost(lost.task_id, lost.fencing_token, detail)
+        loss = Loss.TIMED_OUT if lost.cause in TIMEOUTS else Loss.OTHER
+        if lost.state is TaskState.CANCELLED:  # its cause may be that of an earlier attempt
+            loss = Loss.CANCELLED
+        self._heartbeats.lost(lost.task_id, lost.fencing_token, detail, loss)
 
     def _ending(self, ending: EndingTask) -> None:
         """Tell a handler that its workflow is being stopped, as the stream reports."""

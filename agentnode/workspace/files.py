@@ -42,6 +42,7 @@ from agentnode.workspace.step import Step
 from agentnode.workspace.workspace import Workspace
 from coord.client.files.errors import FilesError, TooLargeError
 from coord.client.files.tree import Changes, Tree
+from coord.common.causes import ReturnCause
 
 _NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _FULL_DISK: Final = "full disk"
@@ -492,7 +493,8 @@ class Files:
         if count % _FULL_DISKS_TO_PARK == 0:
             problem = _DISK_IS_FULL.format(base=base)
             run.rules.parking.note_change(
-                f"{count} steps ran out of space, and {problem}. Then use --keep"
+                f"{count} steps ran out of space, and {problem}. Then use --keep",
+                cause=ReturnCause.DISK_FULL,
             )
         raise OSError(errno.ENOSPC, "")
 

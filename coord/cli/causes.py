@@ -27,13 +27,11 @@ from coord.client.tasks.parked import (
     is_resolvable,
     reason_text,
 )
+from coord.common import released_messages
 from coord.common.advice import cited, command_line, in_quotes
-from coord.common.lost_locks import LOST_LOCK
-from coord.common.remedies import NOT_REPEATED, REPEATABLE
+from coord.common.causes import NOT_CAUSED_BY_CODE, ReturnCause, keep_condition
 
 _MAX_CONSEQUENCES: Final = 12
-_SUPERSEDED: Final = "its agent has continued without it"
-_REPEAT_EFFECTS: Final = "--repeat-effects"
 _REMOVE_REPEATABLE: Final = "other runs may then repeat it too, so remove that option afterwards"
 
 
@@ -78,7 +76,8 @@ async def _of_failure(client: Client, run: AnyRun, depth: int) -> Cause:
             f";\nonce it is parked for its lost lock, {in_quotes(command)} takes the lock again"
             " and repeats the block's steps"
         )
-    if failure.commands and not failure.outcome and failure.error.startswith("CommandFailedError"):
+    is_of_command = released_messages.exception_types(failure.error) == ["CommandFailedError"]
+    if failure.commands and not failure.outcome and is_of_command:
         advice += (
             ";\nif an earlier step is out of date, such as a clone, retry"
             f" {id_of(failure.origin)} with --from and that step's entry in its journal"
@@ -106,9 +105,12 @@ async def _redrive(client: Client, failure: Failure) -> str:
     if not isinstance(top, Task) or MAILBOX_LABEL not in top.labels:
         return ""
     dead = await dead_offsets(client, top)
-    if top.last_error.startswith(_SUPERSEDED) or (top.state is TaskState.DEAD and dead == []):
+    if top.error_cause == "AGENT_CONTINUED" or (top.state is TaskState.DEAD and dead == []):
         return f"nothing: {top.task_id} has no dead letters left, so a retry would not run it"
-    if failure.commands or _REPEAT_EFFECTS not in (await client.tasks.explain(top.task_id)).summary:
+    if (
+        failure.commands
+        or (await client.tasks.explain(top.task_id)).lead.remedy != "REDRIVE_MAILBOX"
+    ):
         return ""
     mailbox, offsets = top.labels[MAILBOX_LABEL], [("--offset", str(one)) for one in dead or ["N"]]
     redrive = command_line("coord mailbox redrive", mailbox, *offsets, ("--repeat-effects", True))
@@ -157,7 +159,7 @@ def _advice(failure: Failure) -> str:
             f"if it has, deploy a handler that catches this error, and run {fix}"
         )
     if failure.outcome is not None and not failure.is_final:
-        latest = " (add --latest if that step needs your fix)" if "--latest" in fix else ""
+        latest = " (add --latest if that step needs your fix)" if failure.moved else ""
         return (
             "only you can decide whether that outcome was at fault:\n"
             f"if it was, {retry} discards that outcome, and continues the run{latest};\n"
@@ -200,9 +202,9 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         )
         return "\n  ".join([f"{condition}run {in_quotes(command)}:", *lines])
 
-    if f". {REPEATABLE}" in change.reason:
+    if change.cause == ReturnCause.REPEATABLE_EFFECT:
         return choice("", rerun=True)
-    choices, is_old = [], NOT_REPEATED in change.reason
+    choices, is_old = [], change.cause == ReturnCause.STALE_OUTCOME
     if changes_unfinished_effect(change):
         is_pinned = PINS_LABEL in task.spec.requires
         latest = command_line("coord task retry", task.task_id, ("--latest", True))
@@ -213,13 +215,13 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         )
     if can_help(change, rerun=False, is_named=True):
         since = " after the lock's other holder, or no write depends on them" if is_old else ""
-        choices.append(choice(f"if the recorded outcomes are still right{since}, ", rerun=False))
-    is_lock = change.reason.startswith(LOST_LOCK)
+        choices.append(choice(f"{keep_condition(change.cause)}{since}, ", rerun=False))
+    is_lock = change.cause == ReturnCause.LOST_LOCK
     may_help = change.discards or change.passes or change.signals or not choices
     if may_help and can_help(change, rerun=True, is_named=True):
         when = "the block may be repeated" if is_lock else "the changed calls must run again"
         choices.append(choice(f"if {when}, ", rerun=True))
-    undo = "" if is_lock or is_old else "undo any change to the code, or "
+    undo = "" if change.cause in NOT_CAUSED_BY_CODE else "undo any change to the code, or "
     cancel = command_line("coord task cancel", task.task_id)
     last = f"otherwise {undo}end the run with {in_quotes(cancel)}"
     return "\n".join(["only you can decide how it continues:", *choices, last]) if choices else ""

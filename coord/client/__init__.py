@@ -202,6 +202,7 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.common.causes import Lead
 from coord.common.moved import former_names
 from coord.security.credentials import Credentials
 from coord.storage.backup.manifest import BackupInfo, Manifest
@@ -278,6 +279,7 @@ __all__ = [
     "KeyLease",
     "KeyValue",
     "KeyVersion",
+    "Lead",
     "LeaderTransfer",
     "LeaseInfo",
     "LimitBudget",

@@ -10,8 +10,6 @@ from coord.common.records import dataclass
 # For the SDK: see `coord.core.tasks.releases`.
 RELEASE_LABEL: Final = "coord/release"
 PINS_LABEL: Final = "coord/pins-releases"
-STAYS_REASON: Final = "it continues on its release: "
-UNUSABLE_REASON: Final = "its release cannot continue it: "
 
 
 @dataclass(frozen=True, slots=True)

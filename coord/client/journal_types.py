@@ -33,12 +33,6 @@ PARKED_KEY: Final = f"parked{HINT_MARK}parked;"
 RESOLVED_KEY: Final = f"resolved{HINT_MARK}resolved;"
 """Followed by the number of such a note, this key holds an operator's "keep" or "rerun"."""
 
-CHANGED_REASON: Final = "the replay differs from the journal: "
-"""Begins the reason with which a worker parks such a run: see `coord.v1.ReleaseItem`."""
-
-SKIPPED_DECISION: Final = "--keep never skips a decision"
-"""Appears in the reason if the new code leaves out a recorded approval or wait."""
-
 ACTED_ON: Final = "acted on "
 """In a list of dropped failures, this precedes the ID of a child that a retry leaves failed."""
 
@@ -205,6 +199,9 @@ class RunChange(NamedTuple):
     are discarded. `passes` are the effects, messages and children after the change: they are not
     undone, and a call whose arguments now differ can happen a second time. `rejections` are the
     negative decisions on the approvals that a rerun discards.
+
+    `cause` is the code for `reason`, as in `Task.return_cause`. If a call has other data than it
+    was recorded with, `differs_from` is the number of that entry.
     """
 
     task_id: str
@@ -216,6 +213,8 @@ class RunChange(NamedTuple):
     signals: tuple[str, ...]
     passes: tuple[JournalEntry, ...]
     rejections: tuple[JournalEntry, ...] = ()
+    cause: str = ""
+    differs_from: int = 0
 
 
 def summary_of(failure: Mapping[str, Any]) -> str:

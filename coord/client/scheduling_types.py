@@ -150,6 +150,7 @@ class Blocker:
     name: str  # of the label, resource, limit, key or queue
     since_ms: int
     unblocks_when: str  # human-readable
+    reason: str = field(default="", compare=False)  # as in `TaskExplanation.reasons`
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.transport.errors import CoordError
+from coord.common.causes import NO_LEAD, Lead
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowPart
 
@@ -207,12 +208,14 @@ class ClaimedTask(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class LostTask:
     """A task that this fencing token no longer holds, because the task was cancelled or its lease
-    ended. `state` is its new state, and `reason` gives the cause if it is known."""
+    ended. `state` is its new state, and `reason` says why if that is known. `cause` is the code
+    for that, as in `Task.error_cause`."""
 
     task_id: str
     fencing_token: int
     state: TaskState
     reason: str
+    cause: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -312,6 +315,10 @@ class Task:
     """Set if a worker has given up waiting for interrupted work, which may have outlived a lock."""
     paused_by: str = ""
     """The task itself if it is paused, or else its nearest paused ancestor, if any."""
+    return_cause: str = ""
+    """The code for why the task is parked or was returned, such as "LOST_LOCK"."""
+    error_cause: str = ""
+    """The code for `last_error`, such as "ATTEMPT_TIMEOUT", or "REPORTED" for free text."""
 
     @property
     def finished(self) -> bool:
@@ -367,6 +374,7 @@ class TaskExplanation:
     workers: int
     blocked_by: tuple[Blocker, ...] = ()  # empty if it is only waiting for its turn
     relatives: Relatives = NO_RELATIVES
+    lead: Lead = NO_LEAD
 
 
 class RetentionPolicy(IntEnum):

@@ -7,6 +7,7 @@ from dataclasses import field
 from enum import IntEnum
 from typing import NamedTuple
 
+from coord.common.causes import NO_LEAD, Lead
 from coord.common.records import dataclass
 from coord.pb import workflow_pb2 as pb
 
@@ -248,3 +249,5 @@ class WorkflowExplanation:
     state: WorkflowState
     summary: str
     nodes: tuple[NodeReason, ...]
+    lead: Lead = NO_LEAD
+    node_leads: Mapping[str, Lead] = field(default_factory=dict, compare=False)  # by node

@@ -13,7 +13,14 @@ from typing import Any, Final
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.sizes import weight_of
-from coord.core.base.table import GivenRow, Row, SnapshotFormatError, View, ViewBudget
+from coord.core.base.table import (
+    GivenRow,
+    NewerSnapshotError,
+    Row,
+    SnapshotFormatError,
+    View,
+    ViewBudget,
+)
 from coord.core.cluster.hold import RESTORED, note_restored
 from coord.core.domains import REGISTRY
 from coord.core.registry import Registry
@@ -117,7 +124,7 @@ def _load_meta(state: State, row: GivenRow) -> None:
     _, ctx.revision, ctx.now_ms, ctx.wall_ms, *rest = row
     ctx.level = rest[0] if rest else 0
     if ctx.level > HIGHEST_LEVEL:
-        raise SnapshotFormatError(
+        raise NewerSnapshotError(
             f"the cluster is at feature level {ctx.level}, but this build only supports levels up "
             f"to {HIGHEST_LEVEL}: upgrade this node"
         )

@@ -61,7 +61,7 @@ class ScheduleSpec(_message.Message):
     def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., every_ms: _Optional[int] = ..., overlap: _Optional[_Union[ScheduleOverlap, str]] = ..., catch_up_ms: _Optional[int] = ..., jitter_ms: _Optional[int] = ..., task: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., workflow: _Optional[_Union[ScheduledWorkflow, _Mapping]] = ...) -> None: ...
 
 class ScheduleInfo(_message.Message):
-    __slots__ = ("name", "spec", "state", "explanation", "paused", "author", "next_unix_ms", "last_run_id", "last_due_unix_ms", "last_run_is_workflow", "started", "skipped", "missed", "last_error", "backfill_start_unix_ms", "backfill_end_unix_ms", "workflow_name")
+    __slots__ = ("name", "spec", "state", "explanation", "paused", "author", "next_unix_ms", "last_run_id", "last_due_unix_ms", "last_run_is_workflow", "started", "skipped", "missed", "last_error", "backfill_start_unix_ms", "backfill_end_unix_ms", "workflow_name", "retired_by")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -79,6 +79,7 @@ class ScheduleInfo(_message.Message):
     BACKFILL_START_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     BACKFILL_END_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_NAME_FIELD_NUMBER: _ClassVar[int]
+    RETIRED_BY_FIELD_NUMBER: _ClassVar[int]
     name: str
     spec: ScheduleSpec
     state: str
@@ -96,7 +97,8 @@ class ScheduleInfo(_message.Message):
     backfill_start_unix_ms: int
     backfill_end_unix_ms: int
     workflow_name: str
-    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: bool = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: bool = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ...) -> None: ...
+    retired_by: str
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: bool = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: bool = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ..., retired_by: _Optional[str] = ...) -> None: ...
 
 class PutScheduleRequest(_message.Message):
     __slots__ = ("header", "name", "spec", "paused", "version", "same_as")

@@ -577,16 +577,32 @@ class ListWorkersResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class Blocker(_message.Message):
-    __slots__ = ("kind", "name", "since_ms", "unblocks_when")
+    __slots__ = ("kind", "name", "since_ms", "unblocks_when", "reason")
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     UNBLOCKS_WHEN_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     kind: str
     name: str
     since_ms: int
     unblocks_when: str
-    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., since_ms: _Optional[int] = ..., unblocks_when: _Optional[str] = ...) -> None: ...
+    reason: str
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., since_ms: _Optional[int] = ..., unblocks_when: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class Lead(_message.Message):
+    __slots__ = ("task_id", "workflow_id", "signal", "remedy", "move")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    MOVE_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    workflow_id: str
+    signal: str
+    remedy: str
+    move: str
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., signal: _Optional[str] = ..., remedy: _Optional[str] = ..., move: _Optional[str] = ...) -> None: ...
 
 class ExplainWorkerRequest(_message.Message):
     __slots__ = ("session_id",)

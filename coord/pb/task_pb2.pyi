@@ -426,20 +426,22 @@ class FailResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class ReleaseItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason", "rejected_by", "restart")
+    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason", "rejected_by", "cause", "restart")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     REJECTED_BY_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
     RESTART_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     delay_ms: int
     reason: str
     rejected_by: str
+    cause: str
     restart: Restart
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ..., restart: _Optional[_Union[Restart, _Mapping]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ..., cause: _Optional[str] = ..., restart: _Optional[_Union[Restart, _Mapping]] = ...) -> None: ...
 
 class Restart(_message.Message):
     __slots__ = ("state", "form", "labels", "fairness_key")
@@ -477,7 +479,7 @@ class ReleaseResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms", "trace_id", "cached_from", "not_cached", "merged_into", "parked", "release", "stop_error", "paused_by", "claim", "no_claim", "withheld", "preview", "awaited")
+    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms", "trace_id", "cached_from", "not_cached", "merged_into", "parked", "return_cause", "error_cause", "release", "stop_error", "paused_by", "claim", "no_claim", "withheld", "preview", "awaited")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -509,6 +511,8 @@ class TaskInfo(_message.Message):
     NOT_CACHED_FIELD_NUMBER: _ClassVar[int]
     MERGED_INTO_FIELD_NUMBER: _ClassVar[int]
     PARKED_FIELD_NUMBER: _ClassVar[int]
+    RETURN_CAUSE_FIELD_NUMBER: _ClassVar[int]
+    ERROR_CAUSE_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
     STOP_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAUSED_BY_FIELD_NUMBER: _ClassVar[int]
@@ -548,6 +552,8 @@ class TaskInfo(_message.Message):
     not_cached: str
     merged_into: str
     parked: str
+    return_cause: str
+    error_cause: str
     release: str
     stop_error: str
     paused_by: str
@@ -556,7 +562,7 @@ class TaskInfo(_message.Message):
     withheld: _containers.RepeatedScalarFieldContainer[str]
     preview: bytes
     awaited: _containers.RepeatedCompositeFieldContainer[Awaited]
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., paused_by: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ..., preview: _Optional[bytes] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., return_cause: _Optional[str] = ..., error_cause: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., paused_by: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ..., preview: _Optional[bytes] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ...) -> None: ...
 
 class Awaited(_message.Message):
     __slots__ = ("kind", "name", "task_id")
@@ -802,7 +808,7 @@ class ExplainTaskRequest(_message.Message):
     def __init__(self, task_id: _Optional[str] = ...) -> None: ...
 
 class ExplainTaskResponse(_message.Message):
-    __slots__ = ("header", "state", "summary", "reasons", "ahead", "ready_in_ms", "workers", "blocked_by", "relatives")
+    __slots__ = ("header", "state", "summary", "reasons", "ahead", "ready_in_ms", "workers", "blocked_by", "relatives", "lead")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
@@ -812,6 +818,7 @@ class ExplainTaskResponse(_message.Message):
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_BY_FIELD_NUMBER: _ClassVar[int]
     RELATIVES_FIELD_NUMBER: _ClassVar[int]
+    LEAD_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     state: TaskState
     summary: str
@@ -821,7 +828,8 @@ class ExplainTaskResponse(_message.Message):
     workers: int
     blocked_by: _containers.RepeatedCompositeFieldContainer[_scheduling_pb2.Blocker]
     relatives: _task_spec_pb2.Relatives
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., summary: _Optional[str] = ..., reasons: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ready_in_ms: _Optional[int] = ..., workers: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[_scheduling_pb2.Blocker, _Mapping]]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ...) -> None: ...
+    lead: _scheduling_pb2.Lead
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., summary: _Optional[str] = ..., reasons: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ready_in_ms: _Optional[int] = ..., workers: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[_scheduling_pb2.Blocker, _Mapping]]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., lead: _Optional[_Union[_scheduling_pb2.Lead, _Mapping]] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
     __slots__ = ("queue", "paused", "ready", "scheduled", "claimed", "submitted_total", "completed_total", "dead_total", "cancelled_total", "lost_leases_total", "retried_total", "dead", "oldest_ready_ms", "kept", "size_bytes", "tombstones", "forgotten_early_total", "quota_tasks", "quota_bytes", "policy", "full_by", "deleting", "retries_per_minute", "paused_by_task_id", "order", "ageing_ms", "speeds", "fairness_charge", "reordering", "placement", "placement_seed", "blocked", "suspended", "cached_results", "cache_hits_total", "cache_misses_total", "evictable_tasks", "evictable_bytes", "events_topic", "events_dropped_total", "events_drop_reason")

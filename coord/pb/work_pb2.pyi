@@ -126,16 +126,18 @@ class Assignment(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., claimed: _Optional[_Union[_task_pb2.ClaimResponse, _Mapping]] = ..., since_clock_ms: _Optional[int] = ...) -> None: ...
 
 class LeaseLost(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "state", "reason")
+    __slots__ = ("task_id", "fencing_token", "state", "reason", "cause")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     state: _task_pb2.TaskState
     reason: str
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[_task_pb2.TaskState, str]] = ..., reason: _Optional[str] = ...) -> None: ...
+    cause: str
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[_task_pb2.TaskState, str]] = ..., reason: _Optional[str] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class LeaseEnding(_message.Message):
     __slots__ = ("task_id", "fencing_token", "grace_ms", "reason")

@@ -901,28 +901,32 @@ class ExplainWorkflowRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class NodeReason(_message.Message):
-    __slots__ = ("node", "state", "reason", "waits_for")
+    __slots__ = ("node", "state", "reason", "waits_for", "lead")
     NODE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
+    LEAD_FIELD_NUMBER: _ClassVar[int]
     node: str
     state: NodeState
     reason: str
     waits_for: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., reason: _Optional[str] = ..., waits_for: _Optional[_Iterable[str]] = ...) -> None: ...
+    lead: _scheduling_pb2.Lead
+    def __init__(self, node: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., reason: _Optional[str] = ..., waits_for: _Optional[_Iterable[str]] = ..., lead: _Optional[_Union[_scheduling_pb2.Lead, _Mapping]] = ...) -> None: ...
 
 class ExplainWorkflowResponse(_message.Message):
-    __slots__ = ("header", "summary", "nodes", "state")
+    __slots__ = ("header", "summary", "nodes", "state", "lead")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
+    LEAD_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     summary: str
     nodes: _containers.RepeatedCompositeFieldContainer[NodeReason]
     state: WorkflowState
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeReason, _Mapping]]] = ..., state: _Optional[_Union[WorkflowState, str]] = ...) -> None: ...
+    lead: _scheduling_pb2.Lead
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeReason, _Mapping]]] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., lead: _Optional[_Union[_scheduling_pb2.Lead, _Mapping]] = ...) -> None: ...
 
 class SignalWorkflowRequest(_message.Message):
     __slots__ = ("header", "id", "signal", "receipt")

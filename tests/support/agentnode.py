@@ -220,7 +220,9 @@ class FakeTasks:
         else:
             known.state = "dead"
 
-    async def release(self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "") -> None:
+    async def release(
+        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", cause: str = ""
+    ) -> None:
         self.calls.append(("release", task.task_id))
         known = self._checked("release", task)
         known.released += 1
@@ -348,7 +350,9 @@ class FakeWork:
         with self._settling(task):
             await self._tasks.fail(task, error, **fields)
 
-    async def release(self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "") -> None:
+    async def release(
+        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", cause: str = ""
+    ) -> None:
         with self._settling(task):
             await self._tasks.release(task, delay_ms=delay_ms, reason=reason)
 

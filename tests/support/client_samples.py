@@ -33,9 +33,10 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
-from coord.client.journal_types import CHANGED_REASON, PARKED_KEY, JournalCall
+from coord.client.journal_types import PARKED_KEY, JournalCall
 from coord.client.sync import client as sync
 from coord.client.tasks.approvals import ApprovalCalls
+from coord.common.released_messages import CHANGED
 from coord.node.node import Node
 
 _numbers = itertools.count(1)
@@ -285,7 +286,7 @@ async def _(face: Face, _: Cluster) -> None:
     task = await face.claimed()
     note = b'{"reason": "r", "pairs": [], "later": [], "drop": [], "signals": [], "passes": []}'
     await face.call("journal.record", task, f"{PARKED_KEY}1", note)
-    await face.call("tasks.release", task, reason=f"{CHANGED_REASON}r", rejected_by="code")
+    await face.call("tasks.release", task, reason=f"{CHANGED}r", rejected_by="code")
     change = await face.call("tasks.preview_resolve", task.task_id)
     assert (await face.call("tasks.resolve", change, rerun=True)).reason == "r"
     assert not (await face.call("tasks.get", task.task_id)).parked

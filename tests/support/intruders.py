@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 import grpc
 from google.protobuf.message_factory import GetMessageClass
 
-from coord.client.journal_types import CHANGED_REASON, PARKED_KEY
+from coord.client.journal_types import PARKED_KEY
+from coord.common.released_messages import CHANGED
 from coord.core.journal.state import EntryState
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, method_of, secured_node
@@ -146,7 +147,7 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
             parked = await claim("q")
             note = {**parked, "key": PARKED_KEY, "state": EntryState.STEP}
             await ask(admin, "Journal/Write", items=[note])
-            release = {**parked, "reason": CHANGED_REASON, "rejected_by": "code"}
+            release = {**parked, "reason": CHANGED, "rejected_by": "code"}
             await ask(admin, "Tasks/Release", items=[release])
             request = {"name": "n", "content": SECRET, "summary": SECRET.decode()}
             await ask(admin, "Waits/RequestApproval", call={**held, "key": "a"}, **request)

@@ -6,7 +6,8 @@ import json
 from typing import Any
 
 from coord.client import ClaimedTask, Client
-from coord.client.journal_types import CHANGED_REASON, PARKED_KEY
+from coord.client.journal_types import PARKED_KEY
+from coord.common.released_messages import CHANGED
 
 REASON = "write has other <b>arguments</b>"
 
@@ -21,7 +22,7 @@ async def claim(client: Client) -> ClaimedTask:
 
 
 async def reject(client: Client, held: ClaimedTask) -> None:
-    await client.tasks.release(held, reason=CHANGED_REASON + REASON, rejected_by="code")
+    await client.tasks.release(held, reason=CHANGED + REASON, rejected_by="code")
 
 
 async def park(client: Client, held: ClaimedTask, **fields: Any) -> None:

@@ -31,7 +31,8 @@ from agentnode.replay.journal.store import insist
 from coord.client.journal_types import HINT_MARK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
-from coord.common.lost_locks import LOST_LOCK
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import LOST_LOCK
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
 _BUSY_S: Final = (
@@ -198,9 +199,12 @@ class Locks:
         """Return the blocks that wait for a child which is called here, in any thread."""
         return tuple(sorted(one.number for one in self._held_around()))
 
-    def outdated(self, call: Call, recorded: Recorded) -> tuple[str, JournalEntry | None] | None:
-        """Return why a call may not replay an outcome from before the caller's grant, and the entry
-        from which a rerun would help. Without a rerun, the strict rules keep that order anyway."""
+    def outdated(
+        self, call: Call, recorded: Recorded
+    ) -> tuple[str, JournalEntry | None, ReturnCause] | None:
+        """Return why a call may not replay an outcome from before the caller's grant, the entry
+        from which a rerun would help, and the cause. Without a rerun, the strict rules keep that
+        order anyway."""
         run, (position, entry) = self._run, recorded
         block = next((one for one in self._around() if one.granted_at > position), None)
         if block is None or call.kind is Kind.WAIT:
@@ -210,10 +214,11 @@ class Locks:
         decisions = [one for one in notes if one.stored_key.startswith(RESOLVED_KEY)]
         if any(one.outcome == _RERAN and one.number < block.granted_at for one in decisions):
             reason = _SURVIVED.format(**values)
-            return (reason, None) if _may_be_read(call, entry) and not run.is_kept(reason) else None
+            is_open = _may_be_read(call, entry) and not run.is_kept(reason)
+            return (reason, None, ReturnCause.STALE_OUTCOME) if is_open else None
         is_own_step = call.kind is Kind.STEP and not call.internal and block in _around.get()
         if is_own_step and not (run.rules.replays_in_order or decisions):
-            return _OUTDATED.format(**values), entry
+            return _OUTDATED.format(**values), entry, ReturnCause.CHANGED_CODE
         return None
 
     # ---- new calls
@@ -295,7 +300,9 @@ class Locks:
             else:
                 await asyncio.sleep(0)
         if obstacle is not None and (request := obstacle.request) is not None:
-            await self._run.refuse(origin, self._reason(obstacle, request), request)
+            await self._run.refuse(
+                origin, self._reason(obstacle, request), request, ReturnCause.LOST_LOCK
+            )
         if self._run.error is None:
             self.release_deferred([one for one in _around.get() if one.is_left_by_task])
         await self.released()

@@ -10,7 +10,7 @@ from functools import cached_property
 from types import MethodType
 from typing import Any, Final
 
-from agentnode.base.outcome import Done, Outcome, Restarted, Unhandled, bounded
+from agentnode.base.outcome import Done, Outcome, Restarted, Unhandled
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError, ReplayError, TaskSuspended
 from agentnode.replay.default import asides, flow
@@ -21,7 +21,7 @@ from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import is_child
 from agentnode.replay.default.changes.guard import Guard
 from agentnode.replay.default.changes.parking import Change
-from agentnode.replay.default.changes.rounds import DROPPED_OUTPUT, REPLAYS_AGAIN, STALE_ROUND
+from agentnode.replay.default.changes.rounds import DROPPED_OUTPUT, STALE_ROUND
 from agentnode.replay.default.failed_children import handled_children, unhandled_failures
 from agentnode.replay.default.hints import Describer, differ_in_unchanged_code
 from agentnode.replay.default.marking import Marker
@@ -37,6 +37,7 @@ from agentnode.replay.journal.history import BACKOFF_KEY, History, failure_id
 from agentnode.replay.journal.marks import Hints, marks_in
 from agentnode.replay.journal.outcomes import lost_fields
 from agentnode.replay.journal.slots import Slot, is_of_another_round, shortened
+from coord.common.causes import ReturnCause
 from coord.core.base.levels import WAITS_LEVEL
 
 _NO_HINTS: Final = Hints()
@@ -281,10 +282,8 @@ class DefaultParking(Parking):
 
     async def verdict(self, outcome: Outcome) -> Unhandled | None:
         has_result = isinstance(outcome, Done | Restarted) and not self._run.is_suspended
-        if self.guard is not None and (why := await self.guard.finish(has_result)):
-            if why == REPLAYS_AGAIN:
-                return Unhandled(why, delay_ms=1)
-            return Unhandled(bounded(why), changed=True)
+        if self.guard is not None and (verdict := await self.guard.finish(has_result)):
+            return verdict
         if self._run.fatal is None and not self._run.is_suspended:
             self._run.fatal = self._run.raised.lost_type(self._run.history)
         return None
@@ -297,12 +296,17 @@ class DefaultParking(Parking):
     def is_parked(self) -> bool:
         return self.guard is not None and self.guard.change is not None
 
-    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
+    def note_change(
+        self,
+        reason: str,
+        entry: JournalEntry | None = None,
+        cause: ReturnCause = ReturnCause.CHANGED_CODE,
+    ) -> None:
         guard = self.guard = self.guard or Guard(self._run, self._marker, ())
         facts = () if entry is None else guard.past.facts.values()
         fact = next((one for one in facts if entry and one.position == entry.number), None)
         rerun = _RERUN_DISCARDS if fact else ""
-        guard.change = guard.change or Change(reason + rerun, fact, [])
+        guard.change = guard.change or Change(reason + rerun, fact, [], cause=cause)
 
     def is_kept(self, reason: str) -> bool:
         keeps = (self.guard or Guard(self._run, self._marker, ())).past.keeps
@@ -315,9 +319,7 @@ class DefaultParking(Parking):
     def note_of(self) -> dict[str, Any] | None:
         if self.guard is None or self.guard.change is None:
             return None
-        return parking.note_of(
-            self.guard.change, self.guard.past, self._run.history, self._run.source
-        )
+        return parking.note_of(self.guard.change, self.guard.past, self._run, self._run.source)
 
 
 class DefaultFailures(Failures):

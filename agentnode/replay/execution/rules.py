@@ -18,6 +18,8 @@ from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.slots import Slot
+from coord.common.causes import ReturnCause
+from coord.core.base.levels import CAUSES_LEVEL
 
 Expired = Callable[[], Awaitable[list[str]]]
 """Returns the names of the timeouts around a call that have expired."""
@@ -155,6 +157,11 @@ class Rules(ABC):
         """See `Run.end`, which holds the lock."""
 
 
+def cause_fields(level: int, cause: ReturnCause, differs_from: int) -> dict[str, Any]:
+    """Return what the note of a parked run says for programs: see `RunChange`."""
+    return {"cause": str(cause), "differs_from": differs_from} if level >= CAUSES_LEVEL else {}
+
+
 class Parking(ABC):
     """Whether the run must stop for an operator, and what operators have decided."""
 
@@ -169,7 +176,12 @@ class Parking(ABC):
         """True once the run can only end by giving up its task."""
 
     @abstractmethod
-    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
+    def note_change(
+        self,
+        reason: str,
+        entry: JournalEntry | None = None,
+        cause: ReturnCause = ReturnCause.CHANGED_CODE,
+    ) -> None:
         """Park the run when it ends. With an `entry`, an operator can rerun from its call."""
 
     @abstractmethod

@@ -61,6 +61,7 @@ from agentnode.replay.journal.store import Journal, Written, insist
 from coord.client.journal_types import JournalCall, is_discarded, split_key
 from coord.client.primitives.observers import Acquired
 from coord.common import clock
+from coord.common.causes import ReturnCause
 
 PARKED: Final = "code that can continue it"  # what a parked run waits for
 _UNTRACKED: Final = contextlib.nullcontext()
@@ -552,12 +553,16 @@ class Run:
         asyncio.get_running_loop().call_soon(self._unwind_unless_ended)
 
     async def refuse(
-        self, origin: Origin, reason: str, entry: JournalEntry | None = None
+        self,
+        origin: Origin,
+        reason: str,
+        entry: JournalEntry | None = None,
+        cause: ReturnCause = ReturnCause.CHANGED_CODE,
     ) -> NoReturn:
         """Park a run that cannot continue, or fail it if it may not be parked."""
         if self.rules.parking.parks_on_change:
             self.check()
-            self.rules.parking.note_change(reason, entry)
+            self.rules.parking.note_change(reason, entry, cause)
             await self.park(origin)
         self.break_with(ReplayError(reason))
 

@@ -17,7 +17,8 @@ from agentnode.replay.journal.outcomes import is_mismatch
 from agentnode.replay.journal.slots import shortened
 from coord.client import WorkflowFailedError
 from coord.client.serializer.dropping import would_drop
-from coord.common.remedies import UNREADABLE
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import UNREADABLE
 
 _T = TypeVar("_T")
 
@@ -84,7 +85,9 @@ async def park_or_raise(
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")
     reason = f"{UNREADABLE}: {problem}. {_REMEDY}"
     run.rules.parking.note_change(
-        reason, entry if entry is not None and _can_run_again(entry) else None
+        reason,
+        entry if entry is not None and _can_run_again(entry) else None,
+        ReturnCause.UNREADABLE_OUTCOME,
     )
     await run.park(origin)
     raise error

@@ -9,8 +9,10 @@ from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.marks import Hints
 from agentnode.replay.strict.identity import code_of
+from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import Past
-from coord.common.remedies import REPEATABLE
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import REPEATABLE
 
 
 class EffectKeys:
@@ -52,8 +54,8 @@ class EffectKeys:
         else:
             self._unknown.setdefault(_what(call), call.identity)
 
-    def objection(self, call: Call) -> str:
-        """Return why an effect without a record may not proceed, or ""."""
+    def objection(self, call: Call) -> Change | None:
+        """Return why an effect without a record may not proceed, if anything."""
         entry = self.other_entry(call)
         if entry is not None and not self.replaces_entry(call):
             differs = _differs(call, entry)
@@ -61,17 +63,19 @@ class EffectKeys:
                 f"{differs}, which may have happened. --keep continues with that entry. To act"
                 " again, give the effect another key"
             )
+            cause = ReturnCause.CHANGED_EFFECT
             # A decision is recorded with its reason, and up to 0.7.0 every effect had that one.
             if self.correctable_entry(call) and reason not in self._past.kept_reasons:
-                return f"{differs}. {REPEATABLE}"
-            return reason
+                reason, cause = f"{differs}. {REPEATABLE}", ReturnCause.REPEATABLE_EFFECT
+            return Change(reason, cause=cause, differs_from=entry.number)
         key = self._unknown.get(_what(call), call.identity)
         if key == call.identity:
-            return ""
-        return (
+            return None
+        reason = (
             f"{call} has the same function and data as effect {key!r}, whose outcome is unknown, so"
             " it could act twice. Check whether that has happened: --keep lets the new effect run"
         )
+        return Change(reason, cause=ReturnCause.UNKNOWN_OUTCOME)
 
 
 def _differs(call: Call, entry: JournalEntry) -> str:

@@ -6,17 +6,18 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
+from agentnode.replay.execution.rules import cause_fields
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import APPROVAL, CHILD, Kind
 from agentnode.replay.strict.changes import described
-from agentnode.replay.strict.data import Data
+from agentnode.replay.strict.data import ATTRIBUTE, Data
 from agentnode.replay.strict.differing import differing_part
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.judge import Difference, Keep
 from agentnode.replay.strict.records import Past, Stored, is_follow_up
-from coord.client.journal_types import SKIPPED_DECISION
 from coord.client.tasks.recovery.rewinding import note_from
-from coord.common.remedies import REPEATABLE, ROLL_BACK
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import REPEATABLE, ROLL_BACK, SKIPPED_DECISION
 
 _IF_UNCHANGED: Final = (
     "If nothing has changed, the handler reads something outside a step that varies, such as the"
@@ -42,18 +43,15 @@ class Change(NamedTuple):
     first: Stored | None = None
     difference: Difference | None = None
     is_about_order: bool = False
-
-    @property
-    def skips_decision(self) -> bool:
-        """True if the code leaves out a recorded decision, which `--keep` never allows."""
-        found = self.difference
-        return found is not None and found.keep is Keep.NOTHING and found.record.is_decision
+    cause: ReturnCause = ReturnCause.CHANGED_CODE
+    differs_from: int = 0  # see `RunChange`
 
 
 def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""
     record, visit, _ = difference
     assert isinstance(record, Stored)
+    differs_from = 0
     if not isinstance(visit, Visit):
         what = f"the handler ends, but {record} was skipped"
     elif visit.record is record:
@@ -65,6 +63,7 @@ def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
         what = f"{visit}{other} comes next, but {record} was skipped"
     elif visit.name == record.name:
         what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
+        differs_from = record.number
         if part := differing_part(run, visit.call, record.number):
             what += f". {part}"
     else:
@@ -74,35 +73,44 @@ def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
         if isinstance(visit, Visit) and not is_follow_up(visit.call.identity)
         else ""
     )
+    cause, about_keep = _about_keep(difference)
     sentences = [
         what,
         site and f"The call is at {site}",
-        _about_keep(difference),
-        _IF_CLIENT if " of its object" in what else "",
-        ROLL_BACK,
-        _IF_RETRY if is_retry else _IF_UNCHANGED,
+        about_keep,
+        _IF_CLIENT if differs_from and _is_of_attribute(visit, record) else "",
     ]
-    if REPEATABLE in sentences:  # a rollback would only restore the arguments that have failed
-        del sentences[sentences.index(ROLL_BACK) :]
-    return Change(". ".join(filter(None, sentences)), record, difference)
+    if cause is not ReturnCause.REPEATABLE_EFFECT:  # a rollback would restore what has failed
+        sentences += [ROLL_BACK, _IF_RETRY if is_retry else _IF_UNCHANGED]
+    reason = ". ".join(filter(None, sentences))
+    return Change(reason, record, difference, cause=cause, differs_from=differs_from)
 
 
-def _about_keep(difference: Difference) -> str:
+def _about_keep(difference: Difference) -> tuple[ReturnCause, str]:
     record, visit, keep = difference
     is_repeatable = isinstance(visit, Visit) and visit.call.repeatable
     if keep is Keep.PAIR and is_repeatable and not record.has_outcome:
-        return REPEATABLE
+        return ReturnCause.REPEATABLE_EFFECT, REPEATABLE
     if keep is Keep.INSERT:
-        return "--keep lets the new call run"
+        return ReturnCause.NEW_CALL, "--keep lets the new call run"
     if keep is not Keep.NOTHING:
-        return "--keep continues without it" if keep is Keep.SKIP else ""
+        return ReturnCause.CHANGED_CODE, "--keep continues without it" if keep is Keep.SKIP else ""
     if record.is_decision:
-        return f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection"
+        said = f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection"
+        return ReturnCause.SKIPPED_DECISION, said
+    said = "--keep does not help"
     if not record.has_outcome:
-        return "Its outcome is unknown: check whether it has happened. --keep does not help"
-    if visit is not None and visit.record is None:
-        return "--keep does not guess among several calls, or let one pass a decision"
-    return "--keep does not help"
+        said = f"Its outcome is unknown: check whether it has happened. {said}"
+    elif visit is not None and visit.record is None:
+        said = "--keep does not guess among several calls, or let one pass a decision"
+    return ReturnCause.UNMATCHED_RECORD, said
+
+
+def _is_of_attribute(visit: object, record: Stored) -> bool:
+    """Return whether a call differs from its record only in an attribute of its object."""
+    data = visit.call.data if isinstance(visit, Visit) and record.data else None
+    names = data.changed_since(record.data) if isinstance(data, Data) else []
+    return len(names) == 1 and names[0].startswith(ATTRIBUTE)
 
 
 def _entry(record: Stored) -> str:
@@ -126,9 +134,10 @@ def _other_data(visit: Visit, record: Stored) -> str:
     return f"another value for {described(visit.call, names[0])}"
 
 
-def note_of(change: Change, past: Past, source: str) -> dict[str, Any]:
+def note_of(change: Change, past: Past, run: Run) -> dict[str, Any]:
     """Return the content of the note."""
-    note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": source}
+    note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": run.source}
+    note |= cause_fields(run.held.claim.feature_level, change.cause, change.differs_from)
     if (first := change.first) is None:
         return note | _NO_RERUN
     start = first.number or first.position

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Sequence
 from contextvars import copy_context
 from functools import partial
-from typing import Final
 
-from agentnode.base.held import CancelReason
+from agentnode.base.held import CancelReason, Loss
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -28,9 +26,6 @@ from agentnode.sdk.middleware.layers import set_since
 from agentnode.sdk.middleware.operation import Middleware
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
 from agentnode.sdk.middleware.submits import around_child
-
-# The cluster enforces timeouts by revoking the lease, often before the worker's own timer fires.
-_TIMED_OUT: Final = re.compile(r"\w+: ((?:attempt time|no progress for |total time).*)")
 
 
 class AroundAttempt:
@@ -82,8 +77,9 @@ class AroundAttempt:
     def _error_of(self, outcome: Outcome) -> BaseException | None:
         """Return what `yield` raises. This mirrors how the worker settles the attempt."""
         run, held = self._run, self._run.held
-        if held.lost and (timeout := _TIMED_OUT.fullmatch(held.cancel_detail)):
-            return TimeoutError(timeout[1])
+        # The cluster enforces timeouts by revoking the lease, often before the worker's own timer.
+        if held.loss is Loss.TIMED_OUT:
+            return TimeoutError(held.cancel_detail.partition(": ")[2])  # without the task's state
         if run.is_suspended or held.lost:
             return Interrupted()
         if isinstance(outcome, Done | Restarted):

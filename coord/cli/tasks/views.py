@@ -9,10 +9,10 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
-from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL
+from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
-from coord.common.remedies import remedy_for
+from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
@@ -72,6 +72,8 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"parked": task.parked} if task.parked else {}),
         **({"release": task.release} if task.release else {}),
         **({"paused_by": task.paused_by} if task.paused_by else {}),
+        **({"return_cause": task.return_cause} if task.return_cause else {}),
+        **({"error_cause": task.error_cause} if task.error_cause else {}),
         **({"stop_error": task.stop_error} if task.stop_error else {}),
     }
 
@@ -104,8 +106,8 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
 
 
 def _advice(task: Task) -> str:
-    if task.parked.startswith(CHANGED_REASON):
-        return remedy_for(task.task_id, task.parked.removeprefix(CHANGED_REASON))
+    if task.return_cause in OF_REPLAY:
+        return remedy_for(task.task_id, task.return_cause)
     is_stopped = task.parked or task.state is TaskState.DEAD
     return f"`coord task explain {task.task_id}` shows how to recover it" if is_stopped else ""
 

@@ -24,6 +24,8 @@ from coord.client.runs.entries import is_internal, note_of
 from coord.client.tasks.recovery.rewinding import can_retry_from, is_draw
 from coord.client.transport.errors import CoordError
 from coord.client.types import Task
+from coord.common import released_messages
+from coord.common.causes import REPORTED
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -32,7 +34,6 @@ _MAX_FAILURES_READ: Final = 4
 _HISTORY_TIMEOUT_MS: Final = 2_000
 _COMPARED_CHARS: Final = 200
 _CHILD_CALL: Final = re.compile(r"child (\S+) (start|outcome) \d+")
-_EXCEPTION: Final = re.compile(r"^(?:Caused by: )?(\w+): ", re.MULTILINE)
 _OF_BAD_DATA: Final = re.compile(
     r"Decode|Pars(e|er|ing)|Validation|Behavior|Malformed|^(Key|Index|Type|Value|Attribute)Error$"
 )
@@ -91,8 +92,8 @@ async def fatal_outcome(
 ) -> JournalEntry | None:
     """Return the entry whose replay would probably end the task again. That is the last model call
     since the last wait, or else the last step that succeeded."""
-    types = _EXCEPTION.findall(task.last_error)
-    if not _EXCEPTION.match(task.last_error) or any(map(_OF_OUTAGE.search, types)):
+    types = released_messages.exception_types(task.last_error)
+    if not types or task.error_cause != REPORTED or any(map(_OF_OUTAGE.search, types)):
         return None  # the cluster has ended it, or something outside the handler has failed
     if failed is not None and not any(map(_OF_BAD_DATA.search, types)):
         return None

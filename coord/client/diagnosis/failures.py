@@ -27,8 +27,8 @@ from coord.client.transport.errors import (
 )
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.client.workflow_types import NodeState, Workflow, WorkflowState
+from coord.common import released_messages
 from coord.common.advice import Option, command_line
-from coord.common.remedies import RETRY_LATEST
 from coord.core.base.levels import DEEP_RETRIES_LEVEL
 
 if TYPE_CHECKING:
@@ -42,11 +42,8 @@ _MAX_CANDIDATES: Final = 4  # children of one run that are looked up
 _MAX_ERROR_CHARS: Final = 400
 _TASK_ID: Final = re.compile(r"t\d+")
 _CALLED_WORKFLOW: Final = re.compile(r"(t\d+)-[0-9a-f]{32}")
-_NAMED: Final = re.compile(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)")
-_FAILED_REQUEST: Final = re.compile(r"request to mailbox .+? failed, because task (t\d+) is ")
 _ENDS_IN_HINT: Final = re.compile(r"(.* exited with code \d+: )hint: ")  # as git's output does
 _TOOL_ERROR: Final = re.compile(r"^(?:error|fatal): .*", re.MULTILINE)
-_UNFINISHED_EFFECT: Final = "UnfinishedSideEffectError: "
 _HANDLERS: Final = ("on_failure", "on_exit")
 
 
@@ -58,7 +55,8 @@ class Failure(NamedTuple):
     none if the cluster would refuse that. `acted_on` are those whose parents have answered their
     failures with an action or decision. `locked_out` are the tasks that ended inside `ctx.lock`
     and whose lock has had another holder since. `fix_commands` replace `commands` once a fix is
-    deployed: they discard no successful outcome, and move a pinned run to the current release."""
+    deployed: they discard no successful outcome, and move a pinned run to the current release.
+    The first of them moves the task `moved`, if that is set."""
 
     path: tuple[AnyRun, ...]
     top: AnyRun
@@ -69,6 +67,7 @@ class Failure(NamedTuple):
     acted_on: tuple[AnyRun, ...] = ()
     locked_out: tuple[Task, ...] = ()
     fix_commands: tuple[str, ...] = ()
+    moved: str = ""
 
     @property
     def origin(self) -> AnyRun:
@@ -83,7 +82,7 @@ class Failure(NamedTuple):
     @property
     def has_unknown_effect(self) -> bool:
         """True if the run has died because an effect that is not repeatable has no outcome."""
-        return self.error.startswith(_UNFINISHED_EFFECT)
+        return released_messages.exception_types(self.error) == ["UnfinishedSideEffectError"]
 
     @property
     def error(self) -> str:
@@ -192,21 +191,22 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     if isinstance(origin, Task) and origin.state is TaskState.DEAD and not children:
         with suppress(NotFoundError):  # it was retried or purged meanwhile
             failure = await _with_calls(client, failure, origin)
-    is_pinned = any(RETRY_LATEST in why.summary for _, why in explained)
+    is_pinned = any(why.lead.remedy == "RETRY_LATEST" for _, why in explained)
     fix = [_latest_command(one, upward) if is_pinned else _retry_command(one) for one in retried]
     if failure.is_final:
-        fix = failure._commands(latest=is_pinned)
-    return failure._replace(fix_commands=tuple(fix))
+        fix, retried = failure._commands(latest=is_pinned), list(failure.retried)
+    moved = _moved_with(retried[0], upward) if is_pinned and retried else None
+    return failure._replace(fix_commands=tuple(fix), moved=moved.task_id if moved else "")
 
 
 async def failed_receiver(client: Client, run: AnyRun) -> Task | None:
     """Return the mailbox agent whose failure has ended a task's request. It may have been retried
     since. A cancelled one is left out, because its successor may have replied."""
-    named = _FAILED_REQUEST.search(run.last_error) if isinstance(run, Task) else None
-    if named is None:
+    named = released_messages.failed_receiver(run.last_error) if isinstance(run, Task) else ""
+    if not named:
         return None
     with suppress(InvalidArgumentError):
-        agent = await read_run(client, "task", named[1])
+        agent = await read_run(client, "task", named)
         if isinstance(agent, Task) and agent.state is not TaskState.CANCELLED:
             return agent if MAILBOX_LABEL in agent.labels else None
     return None
@@ -258,10 +258,12 @@ async def _failed_children(client: Client, run: AnyRun) -> list[AnyRun]:
             errors = [one.reason for one in (await client.workflows.explain(id_of(run))).nodes]
         elif run.state is not WorkflowState.FAILED:
             return []
-        return await _own(client, run, _NAMED.findall("\n".join([run.error, *errors])))
+        return await _own(
+            client, run, released_messages.failed_runs("\n".join([run.error, *errors]))
+        )
     if run.state is not TaskState.DEAD or not run.relatives.child_count:
         return []
-    if named := await _own(client, run, _NAMED.findall(run.last_error)):
+    if named := await _own(client, run, released_messages.failed_runs(run.last_error)):
         return named
     ids = failed_children(await _journal(client, run))  # the handler has raised another error
     kinds = ["task" if _TASK_ID.fullmatch(one) else "workflow" for one in ids]
@@ -318,10 +320,9 @@ async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     entries = await _journal(client, task)
     failure = failure._replace(call=await failed_call(client, task, entries))
     outcome = failure.call
-    if failure.has_unknown_effect or _FAILED_REQUEST.search(task.last_error):
+    if failure.has_unknown_effect or released_messages.failed_receiver(task.last_error):
         return failure  # no outcome of this task is at fault
-    retry = command_line("coord task retry", task.task_id, ("--from", True))
-    if f"`{retry}" not in task.last_error:  # see `Failure.is_final`
+    if not released_messages.is_final_failure(task.last_error, task.task_id):
         outcome = await fatal_outcome(client, task, entries, failure.call)
     if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
@@ -360,7 +361,7 @@ async def _runs_to_retry(
         return []
     if isinstance(top, Workflow) and top.finished:
         why = await client.workflows.explain(top.workflow_id)
-        if "Resume it with" not in why.summary:
+        if why.lead.remedy != "REDRIVE":
             return []
     below = [one for one in upward[:-1] if not is_node(one)]
     if below and await _has_deep_retries(client):
@@ -380,10 +381,15 @@ def _retry_command(run: AnyRun, *options: Option) -> str:
     return command_line("coord workflow redrive", run.workflow_id)
 
 
-def _latest_command(run: AnyRun, upward: Sequence[AnyRun]) -> str:
+def _moved_with(run: AnyRun, upward: Sequence[AnyRun]) -> Task | None:
     """A workflow moves with the task of its failed node."""
     tasks = [one for one in upward[: upward.index(run) + 1] if isinstance(one, Task)]
-    return _retry_command(tasks[-1], ("--latest", True)) if tasks else _retry_command(run)
+    return tasks[-1] if tasks else None
+
+
+def _latest_command(run: AnyRun, upward: Sequence[AnyRun]) -> str:
+    task = _moved_with(run, upward)
+    return _retry_command(task, ("--latest", True)) if task else _retry_command(run)
 
 
 async def _has_deep_retries(client: Client) -> bool:

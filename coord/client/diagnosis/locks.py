@@ -92,7 +92,6 @@ async def bulk_retry_notice(client: Client, where: TaskFilter, *, latest: bool =
         return ""
     first = next((one.task_id for one in page.tasks if one.release and one.task_id in ids), "")
     pinned = await pinned_notice(client.tasks.explain(first)) if first and not latest else ""
-    pinned = pinned.replace(f"task retry {first} ", "task bulk retry ")
     if not found:
         return pinned
     more = f" and {len(found) - _SHOWN_IDS} more" if len(found) > _SHOWN_IDS else ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Awaitable
 from contextlib import aclosing, suppress
 from dataclasses import replace
@@ -11,13 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coord.client import CoordError, TaskExplanation, WorkflowExplanation
 from coord.common.escapes import escape_line
-from coord.common.remedies import RETRY_LATEST
 
 if TYPE_CHECKING:
     from coord.client.client import Client
 
 PREFIX: Final = "coord/releases/"
-_MOVE: Final = re.compile(rf"`coord deployment move \w+ NEW [^`]*`|{RETRY_LATEST}")
 _MAX_HEAD_BYTES: Final = 4 << 20
 
 
@@ -30,8 +27,8 @@ def prefixes(client: Client) -> list[str]:
 async def pinned_notice(explaining: Awaitable[TaskExplanation | WorkflowExplanation]) -> str:
     """Return the note for the retry of a run whose explanation advises a move, or ""."""
     with suppress(CoordError):
-        if moves := _MOVE.findall((await explaining).summary):
-            return f"A pinned run is retried on its release. A fix in newer code needs {moves[-1]}."
+        if move := (await explaining).lead.move:
+            return f"A pinned run is retried on its release. A fix in newer code needs {move}."
     return ""
 
 

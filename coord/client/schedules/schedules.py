@@ -246,6 +246,7 @@ def _schedule_from(info: pb.ScheduleInfo) -> Schedule:
         state=info.state,
         explanation=info.explanation,
         paused=info.paused,
+        retired_by=info.retired_by,
         author=info.author,
         next_unix_ms=tuple(info.next_unix_ms),
         last_run_id=info.last_run_id,

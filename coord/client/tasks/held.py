@@ -184,10 +184,11 @@ class HeldTasks:
         reason: str = "",
         rejected_by: str = "",
         restart: pb.Restart | None = None,
+        cause: str = "",
         timeout_ms: Duration | None = None,
     ) -> ItemResult:
         """Return a task to its queue without counting the attempt. `explain` shows `reason` until
-        the task is claimed again.
+        the task is claimed again, and `cause` is its code, as in `Task.return_cause`.
 
         To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
         the worker's code. The task then waits for a worker with different code. `restart` empties
@@ -203,6 +204,7 @@ class HeldTasks:
             reason=reason,
             rejected_by=rejected_by,
             restart=restart,
+            cause=cause,
         )
         cleanup = self._core.task_cleanup
         earlier = cleanup.release_in_progress((task.task_id, task.fencing_token))

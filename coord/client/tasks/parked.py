@@ -20,19 +20,18 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL, SKIPPED_DECISION, is_aside
+from coord.client.journal_types import LOCK_SIGNAL, is_aside
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
-from coord.common.lost_locks import LOST_LOCK
-from coord.common.remedies import HANDLER_RAISES, REPEATABLE, UNREADABLE, keeping_helps
+from coord.common import released_messages
+from coord.common.causes import OF_REPLAY, ReturnCause, keeping_helps
 
 T = TypeVar("T")
 
 _CONCURRENT_CALLS: Final = 32
 _SHOWN_IDS: Final = 5
 _ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}")
-_OTHER_DATA: Final = re.compile(r" has (?:other data|another value).*? than in entry (\d+)")
 _OF_ONE_TASK: Final = frozenset({"TASK_NOT_RESOLVABLE", "TASK_NOT_FOUND"})
 _ORDERED: Final = (ConcurrencyStrategy.ORDERED, ConcurrencyStrategy.ORDERED_BLOCKING)
 _OLD_VALUES: Final = (
@@ -68,16 +67,13 @@ async def parked_tasks(
 
 
 def reason_text(task: Task) -> str:
-    """Return why a task is parked, for people, or "". Workers report a lost lock with the prefix
-    for changed code, which would name the wrong cause."""
-    is_lock = task.parked.startswith(CHANGED_REASON + LOST_LOCK)
-    return task.parked.removeprefix(CHANGED_REASON) if is_lock else task.parked
+    """Return why a task is parked, for people, or ""."""
+    return released_messages.shown_reason(task.parked, task.return_cause)
 
 
 def is_resolvable(task: Task) -> bool:
     """Return whether a task is parked for a reason that an operator's decision may remove."""
-    raises = task.parked.startswith(CHANGED_REASON + HANDLER_RAISES)
-    return task.parked.startswith(CHANGED_REASON) and not raises
+    return task.return_cause in OF_REPLAY and task.return_cause != ReturnCause.HANDLER_RAISES
 
 
 def blocked_by(task: Task) -> str:
@@ -121,20 +117,20 @@ def consequences(change: RunChange, *, rerun: bool) -> list[str]:
         ]
         lines += [f"discard unread signals named {name}" for name in change.signals]
         lines += [_not_undone(one) for one in change.passes]
-        if change.passes and change.reason.startswith(LOST_LOCK):
+        if change.passes and change.cause == ReturnCause.LOST_LOCK:
             lines.append(_OLD_VALUES)
         return lines or ["run the new calls"]
-    if change.reason.startswith(LOST_LOCK):
+    if change.cause == ReturnCause.LOST_LOCK:
         return ["the run parks again, because it no longer holds its lock"]
-    if SKIPPED_DECISION in change.reason:
+    if change.cause == ReturnCause.SKIPPED_DECISION:
         return ["the run parks again, because its code skips a recorded decision"]
-    if not keeping_helps(change.reason):
+    if not keeping_helps(change.cause):
         return ["the run parks again, unless its code is fixed"]
     lines = [_paired(call, entry) for call, entry in change.pairs]
-    is_corrected = not lines and f". {REPEATABLE}" in change.reason
-    if is_corrected or ". --keep continues with that entry" in change.reason:
+    is_corrected = not lines and change.cause == ReturnCause.REPEATABLE_EFFECT
+    if is_corrected or change.cause == ReturnCause.CHANGED_EFFECT:
         lines = [_not_undone(one) for one in change.passes if _is_unfinished(one)]
-    if ". --keep lets the new call run" in change.reason:
+    if change.cause in (ReturnCause.NEW_CALL, ReturnCause.UNKNOWN_OUTCOME):
         lines.append("run the new call, and continue with the recorded outcomes")
     lines += [
         f"if the later call in {_named(one)} has changed too, it keeps that entry's outcome"
@@ -147,7 +143,8 @@ def objection(change: RunChange, *, rerun: bool, is_named: bool) -> CoordError |
     """Return why a decision must not be sent for a run whose code skips a recorded decision.
     Keeping would achieve nothing. A rerun would go past a rejection, so a filter cannot ask for it.
     A run that has lost its lock may have stopped before it could notice a skipped decision."""
-    may_skip = rerun if change.reason.startswith(LOST_LOCK) else SKIPPED_DECISION in change.reason
+    may_skip = change.cause == ReturnCause.SKIPPED_DECISION
+    may_skip |= rerun and change.cause == ReturnCause.LOST_LOCK
     if not may_skip or (rerun and (is_named or not change.rejections)):
         return None
     why = "--keep would park it again, because its code skips a recorded decision. Roll back, or"
@@ -161,9 +158,9 @@ def objection(change: RunChange, *, rerun: bool, is_named: bool) -> CoordError |
 def can_help(change: RunChange, *, rerun: bool, is_named: bool) -> bool:
     """Return whether a decision is allowed, and may get the deployed code past the obstacle."""
     if not rerun:
-        return keeping_helps(change.reason)
-    stays_unreadable = change.reason.startswith(UNREADABLE) and not change.discards
-    is_futile = stays_unreadable or change.reason.startswith(HANDLER_RAISES)
+        return keeping_helps(change.cause)
+    stays_unreadable = change.cause == ReturnCause.UNREADABLE_OUTCOME and not change.discards
+    is_futile = stays_unreadable or change.cause == ReturnCause.HANDLER_RAISES
     is_futile |= changes_unfinished_effect(change)
     return not is_futile and objection(change, rerun=True, is_named=is_named) is None
 
@@ -171,10 +168,9 @@ def can_help(change: RunChange, *, rerun: bool, is_named: bool) -> bool:
 def changes_unfinished_effect(change: RunChange) -> bool:
     """Return whether the code has other data for an effect that may have acted, and that neither
     decision runs again."""
-    found = _OTHER_DATA.search(change.reason)
-    if found is None or f". {REPEATABLE}" in change.reason:
-        return False
-    return any(_is_unfinished(one) and one.number == int(found[1]) for one in change.passes)
+    return change.cause != ReturnCause.REPEATABLE_EFFECT and any(
+        _is_unfinished(one) and one.number == change.differs_from for one in change.passes
+    )
 
 
 def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
@@ -207,6 +203,7 @@ def change_json(change: RunChange) -> dict[str, Any]:
         "task_id": change.task_id,
         "note": change.note,
         "reason": change.reason,
+        "cause": change.cause,
         "pairs": [{"call": call, "recorded": brief(entry)} for call, entry in change.pairs],
         "later": [brief(one) for one in change.later],
         "discards": [brief(one) for one in change.discards],

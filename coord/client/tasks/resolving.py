@@ -12,7 +12,6 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.journal import Journal
 from coord.client.journal_types import (
-    CHANGED_REASON,
     PARKED_KEY,
     RESOLVED_KEY,
     JournalEntry,
@@ -25,6 +24,8 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
 from coord.client.transport.retry import Deadline
 from coord.client.types import Task, TaskState
+from coord.common import released_messages
+from coord.common.causes import OF_REPLAY
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
 
@@ -79,7 +80,7 @@ async def _read_change(
 ) -> RunChange:
     task = await read_task()
     task_id, journal = task.task_id, Journal(core)
-    if not task.parked.startswith(CHANGED_REASON):
+    if task.return_cause not in OF_REPLAY:
         raise _unresolvable(task_id, "payload" if task.parked else "state")
     entries = await journal.read(task_id, omit_outcomes=True, timeout_ms=timeout_ms)
     steps = {one.stored_key: one.number for one in entries if one.state is JournalState.STEP}
@@ -104,10 +105,16 @@ def change_in(
     numbers = sorted({*fields["drop"], *(one.number for one in requests)})
     dropped = [at[number] for number in numbers if not is_discarded(at[number])]
     kept = {one.number for one in dropped if one.signal.startswith(_DELIVERED_ONCE)}
+    reason = str(fields["reason"])
+    if "cause" not in fields:
+        fields["cause"] = released_messages.replay_cause(reason)
+        fields["differs_from"] = released_messages.entry_with_other_data(reason)
     return RunChange(
         task_id=task_id,
         note=position,
-        reason=str(fields["reason"]),
+        reason=reason,
+        cause=str(fields["cause"]),
+        differs_from=int(fields.get("differs_from", 0)),
         pairs=tuple((str(one["call"]), at[one["recorded"]]) for one in fields["pairs"]),
         later=tuple(at[number] for number in fields["later"]),
         discards=tuple(one for one in dropped if one.number not in kept),

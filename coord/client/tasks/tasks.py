@@ -28,6 +28,7 @@ from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
     blockers,
+    lead_of,
     parent_message,
     relatives_in,
     result_of,
@@ -70,6 +71,7 @@ from coord.client.types import (
     takes_task_options,
 )
 from coord.client.values import data_of
+from coord.common.released_messages import lead_in
 from coord.common.tracing.active import active_tracer
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
@@ -573,6 +575,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             workers=reply.workers,
             blocked_by=blockers(reply.blocked_by),
             relatives=relatives_in(reply),
+            lead=lead_of(reply, lead_in, reply.summary),
         )
 
     async def _close(self) -> None:

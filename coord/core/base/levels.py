@@ -355,5 +355,7 @@ BACKUP_BRANCHES_LEVEL: Final = 14
 """The cluster records which leaders wrote its backups, and their files name them."""
 IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
+CAUSES_LEVEL: Final = 14
+"""The state records a code for why a task was returned, or a schedule paused."""
 PURGED_BUDGETS_LEVEL: Final = 14
 """The cluster deletes what a purged workflow has spent of its budget."""

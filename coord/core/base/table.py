@@ -406,3 +406,7 @@ def _without_repeats(keys: Iterable[K]) -> Iterator[K]:
 
 class SnapshotFormatError(Exception):
     """Rows that this version cannot have written and does not understand."""
+
+
+class NewerSnapshotError(SnapshotFormatError):
+    """The snapshot is of a feature level that this build does not support."""

@@ -41,7 +41,7 @@ from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
 from coord.core.tasks.holding import paused_by
-from coord.core.tasks.parking import LOST_LOCK_REASON, has_changed, is_foreign, parked_reason
+from coord.core.tasks.parking import parked_reason, return_cause
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import Task, task_id_of
@@ -142,15 +142,7 @@ def _placement(
     for session_id in workers:
         if worker_room(tables, session_id, one):
             return []
-    changed, foreign = has_changed(task), is_foreign(task)
-    lost = parked_reason(task).startswith(LOST_LOCK_REASON)
-    found = misplaced(
-        tables, queue.name[1], one.key, workers, changed=changed, foreign=foreign, lost_lock=lost
-    )
-    if found[0].name == "payload" and parked_reason(task).startswith(f"its release {task.release}"):
-        when = "an operator moves the run, or removes the cause and restarts a worker"
-        why = "no worker can start its release"
-        found = [found[0]._replace(name="release", why=why, unblocks_when=when)]
+    found = misplaced(tables, queue.name[1], one.key, workers, return_cause(task))
     if len(workers) == MAX_WORKERS_SEEN:
         found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
     return found

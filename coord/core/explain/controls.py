@@ -112,3 +112,9 @@ def _until(tables: TaskTables, run: int) -> str:
     if tables.tasks[run].finished:
         return f"until {name} completes after a retry, is cancelled or is purged"
     return f"until {name} completes or is cancelled"
+
+
+def would_repeat_effects(state: State, task: Task) -> bool:
+    """Return whether a retry is refused because a mailbox agent has continued without the task."""
+    is_failed = task.state in (DEAD, CANCELLED) and task.flow is None
+    return is_failed and state.task_tables.mail.hooks.check_retry(task) is not None

@@ -7,8 +7,14 @@ from functools import partial
 from typing import Final
 
 from coord.common.advice import cited, command_line
+from coord.common.causes import NO_LEAD, NOT_CAUSED_BY_CODE, Lead, ReturnCause, remedy_for
 from coord.common.records import NamedTuple
-from coord.common.remedies import NEEDS_PINS, NOT_REPEATED, RETRY_LATEST, remedy_for, split_advice
+from coord.common.released_messages import (
+    NEEDS_PINS,
+    RETRY_LATEST,
+    shown_reason,
+    split_advice,
+)
 from coord.core.auth.grants import Grants
 from coord.core.base.levels import LOST_LEASES_LEVEL, PARKING_MOVE_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -16,7 +22,13 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
-from coord.core.explain.controls import cleanup_waits, cleanups_of, pause_of, retry_refusal
+from coord.core.explain.controls import (
+    cleanup_waits,
+    cleanups_of,
+    pause_of,
+    retry_refusal,
+    would_repeat_effects,
+)
 from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.explain.requests import awaited_agents
@@ -26,23 +38,22 @@ from coord.core.scheduling.versions import version_in
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_allowed
-from coord.core.tasks.causes import error_text, is_earlier_error, is_start_timeout, is_total_timeout
+from coord.core.tasks.causes import error_cause, error_text, is_earlier_error
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.mail import REPLY, mailbox_in
 from coord.core.tasks.parking import (
-    CHANGED_REASON,
-    LOST_LOCK_REASON,
     has_changed,
     is_foreign,
     parked_reason,
+    return_cause,
 )
 from coord.core.tasks.pinning import is_pinned
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
-from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.records import GivenBack, Task, serial_of, task_id_of
 from coord.core.tasks.releases import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
@@ -83,6 +94,7 @@ class Explanation(NamedTuple):
     workers: int
     blocked_by: tuple[Blocker, ...] = ()
     relatives: Relatives = Relatives()
+    lead: Lead = NO_LEAD
 
 
 def explain_task(
@@ -137,17 +149,25 @@ def explain_task(
     relatives = relatives_of(state, task.serial, caller)
     found = pause_of(info) + found + cleanups_of(state.task_tables, task, relatives)
     found += cleanup_waits(state, task, now_ms) + retry_refusal(state, task)
-    found += _blocked_children(state, task, relatives, now_ms, caller)
-    found += locks.stopping(task) + _stop_error(task)
-    found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
-    found += _release(state, task, workers)
+    blocked, child = _blocked_child(state, task, relatives, now_ms, caller)
+    found += blocked + locks.stopping(task) + _stop_error(task)
+    about_release, lead = _release(state, task, workers)
+    found += locks.of(task, signals) + _uncounted(task) + _blocking(task) + about_release
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
     if PARKED in reasons and (advice := split_advice(parked_reason(task))[1]):
         summary += f" {advice}."
-    ready_in_ms, count = info.ready_in_ms, len(workers)
-    held = tuple(blockers)
-    return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
+    held, lead = tuple(blockers), _completed(lead, state, task, child, blockers)
+    return Explanation(
+        task.state, summary, reasons, ahead, info.ready_in_ms, len(workers), held, relatives, lead
+    )
+
+
+def _completed(lead: Lead, state: State, task: Task, child: str, blockers: list[Blocker]) -> Lead:
+    """Add the task to look at next, and the remedy of a task that cannot be retried."""
+    holder = next((one.holder for one in blockers if one.holder), "")
+    remedy = "REDRIVE_MAILBOX" if would_repeat_effects(state, task) else lead.remedy
+    return lead._replace(task_id=child or holder, remedy=remedy)
 
 
 def _split_waits(
@@ -196,15 +216,18 @@ def _loaded_workers(causes: dict[str, int], workers: int) -> list[tuple[str, str
     return [("WORKERS_AT_CAPACITY", f"{who} at capacity, limited by {' or '.join(sorted(causes))}")]
 
 
-def _blocked_children(
+def _blocked_child(
     state: State, task: Task, relatives: Relatives, now_ms: int, caller: Grants | None
-) -> list[tuple[str, str]]:
-    """Return what to say about the first child that needs a key or limit held by this task."""
+) -> tuple[list[tuple[str, str]], str]:
+    """Return what to say about the first child that needs a key or limit held by this task, and
+    that child."""
     for child in () if task.finished else relatives.children:
         if not child.is_workflow:
             for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
-                return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
-    return []
+                return [
+                    ("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")
+                ], child.id
+    return [], ""
 
 
 def _stop_error(task: Task) -> list[tuple[str, str]]:
@@ -223,21 +246,30 @@ def _blocking(task: Task) -> list[tuple[str, str]]:
     return [("BLOCKS_KEY", f"it blocks ordered key {key!a} until it is retried or cancelled")]
 
 
-def _release(state: State, task: Task, workers: list[int]) -> list[tuple[str, str]]:
+def _release(state: State, task: Task, workers: list[int]) -> tuple[list[tuple[str, str]], Lead]:
     if not task.release or task.state is TaskState.COMPLETED:
-        return []
+        return [], NO_LEAD
+    if task.pin is None or not is_pinned(task):
+        return _fallback(state, task, workers), NO_LEAD
+    releases, said = state.task_tables.releases, f"it is pinned to release {task.release}"
+    is_unserved = workers and not any(releases.of_session(one, PINS_LABEL) for one in workers)
+    needs, lead = "", NO_LEAD
+    if is_unserved and not task.finished:
+        needs, lead = f", so {NEEDS_PINS}", Lead(remedy="PIN_RELEASES")
+    if task.pin.target:
+        return [
+            ("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there{needs}")
+        ], lead
+    if task.pin.refused:
+        move = f"its move to {task.pin.refused} was refused"
+        said = f"{move}, because that release could not continue it; {said}"
+    if task.finished or parked_reason(task):
+        needs, lead = _way_to_fix(state, task)
+    return [("RELEASE", ""), ("PINNED", said + needs)], lead
+
+
+def _fallback(state: State, task: Task, workers: list[int]) -> list[tuple[str, str]]:
     releases = state.task_tables.releases
-    if task.pin is not None and is_pinned(task):
-        said = f"it is pinned to release {task.release}"
-        is_unserved = workers and not any(releases.of_session(one, PINS_LABEL) for one in workers)
-        needs = f", so {NEEDS_PINS}" if is_unserved and not task.finished else ""
-        if task.pin.target:
-            return [("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there{needs}")]
-        if task.pin.refused:
-            move = f"its move to {task.pin.refused} was refused"
-            said = f"{move}, because that release could not continue it; {said}"
-        said += _way_to_fix(state, task) if task.finished or parked_reason(task) else needs
-        return [("RELEASE", ""), ("PINNED", said)]
     if (task.queue[0], task.release) in releases.retired:
         return [
             ("RELEASE", f"its release {task.release} is retired, so it needs newer code to fit")
@@ -249,17 +281,17 @@ def _release(state: State, task: Task, workers: list[int]) -> list[tuple[str, st
     return [("RELEASE", f"it falls back on release {task.release} if newer code does not fit")]
 
 
-def _way_to_fix(state: State, task: Task) -> str:
+def _way_to_fix(state: State, task: Task) -> tuple[str, Lead]:
     """Return how newer code reaches a pinned task that has failed or is parked, if it can help."""
-    reason = parked_reason(task)
-    if retry_refusal(state, task) or reason.startswith(LOST_LOCK_REASON) or NOT_REPEATED in reason:
-        return ""
+    if retry_refusal(state, task) or return_cause(task) in NOT_CAUSED_BY_CODE:
+        return "", NO_LEAD
     if state.level >= PARKING_MOVE_LEVEL:  # for a failed task, the client finds the run to retry
         retry = cited("coord task retry", task.task_id, ("--latest", True))
-        return f", so a fix in newer code needs {RETRY_LATEST if task.finished else retry}"
+        lead = Lead(remedy="RETRY_LATEST", move=RETRY_LATEST) if task.finished else NO_LEAD
+        return f", so a fix in newer code needs {lead.move or retry}", lead
     scope = ("--task", task.task_id) if task.flow is None else ("--workflow", "ID")
     move = cited("coord deployment move", task.release, "NEW", scope)
-    return f", so a fix in the code needs {move}"
+    return f", so a fix in the code needs {move}", Lead(move=move)
 
 
 def _uncounted(task: Task) -> list[tuple[str, str]]:
@@ -311,9 +343,9 @@ def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
     used, remark = _attempts(level, task)
     tried = f"{used} attempts used, {remark}" if remark else f"{used} attempts used"
     last = error or "no error reported"
-    if is_start_timeout(task):
+    if error_cause(task) == "NOT_STARTED":
         return "NOT_STARTED", f"{error} after it became ready; {tried}"
-    if is_total_timeout(task):
+    if error_cause(task) == "TOTAL_TIMEOUT":
         return "TOTAL_TIMEOUT", f"{error}; {tried}"
     if level >= LOST_LEASES_LEVEL and task.lost_leases >= lost_leases_allowed(task):
         return "LOST_LEASES", (
@@ -453,19 +485,20 @@ def _shortened(error: str) -> str:
     return f"{error[: next((end for end in ends if end > 0), _MAX_ERROR_CHARS)]} [...]"
 
 
-def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, str]:
-    worker, reason, at_wall_ms = given_back
+def _given_back(state: State, given_back: GivenBack) -> tuple[str, str]:
+    worker, reason, at_wall_ms, _ = given_back
     ago_s = max(0, state.wall_ms - at_wall_ms) // 1_000
     return "GIVEN_BACK", f"worker {worker or '(unnamed)'} released it {ago_s} s ago: {reason}"
 
 
-def _rejected(task: Task, given_back: tuple[str, str, int]) -> tuple[str, str]:
-    worker, reason, _ = given_back
-    if reason.startswith(LOST_LOCK_REASON):
-        return PARKED, f"it is parked because {reason.removeprefix(CHANGED_REASON)}"
+def _rejected(task: Task, given_back: GivenBack) -> tuple[str, str]:
+    worker, cause = given_back.worker, return_cause(task)
+    reason = shown_reason(given_back.reason, cause)
+    if cause == ReturnCause.LOST_LOCK:  # the reason names the remedies
+        return PARKED, f"it is parked because {reason}"
     remedy = "it resumes after a rollback or a fix"
     if has_changed(task):
-        remedy = remedy_for(task.task_id, reason.removeprefix(CHANGED_REASON))
+        remedy = remedy_for(task.task_id, cause)
     elif is_foreign(task):
         remedy = "it resumes on a worker like the one that began it"
     elif version := version_in(task.needs):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.causes import NOT_CAUSED_BY_CODE, ReturnCause
 from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -39,7 +40,7 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
-from coord.core.tasks.parking import LOST_LOCK_REASON, is_foreign, parked_reason
+from coord.core.tasks.parking import is_foreign, return_cause
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task, serial_of_rank, task_id_of
 
@@ -185,8 +186,10 @@ def _unsuited(
     rejections = one.key[1] and one.key[1].rejections
     if rejections and session_id in rejections.sessions:
         why, when = "its replay differs from their journals", "an operator resolves them"
-        if parked_reason(first).startswith(LOST_LOCK_REASON):
+        if return_cause(first) == ReturnCause.LOST_LOCK:
             why, when = "they have lost their locks", "an operator reruns or cancels them"
+        elif return_cause(first) in NOT_CAUSED_BY_CODE:
+            why = "they need a decision"
         elif is_foreign(first):
             why, when = "it cannot read their journals", "a worker of their dialect claims them"
         return [Blocker(PLACEMENT, "journal", PARKED, why, when)]

@@ -9,8 +9,9 @@ from itertools import islice
 from typing import Final
 
 from coord.common.advice import cited, command_line
+from coord.common.causes import NO_LEAD, NOT_CAUSED_BY_CODE, Lead
 from coord.common.records import NamedTuple
-from coord.common.remedies import RETRY_LATEST
+from coord.common.released_messages import RETRY_LATEST
 from coord.core.auth.grants import Grants
 from coord.core.base.levels import PARKING_MOVE_LEVEL, RESUME_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -22,7 +23,7 @@ from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.parking import has_changed, is_foreign
+from coord.core.tasks.parking import has_changed, is_foreign, return_cause
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.releases import ANY_RELEASE
 from coord.core.tasks.spec import TaskSpec
@@ -33,7 +34,7 @@ from coord.core.workflows.definitions.graph import GONE, Graph, needed_of
 from coord.core.workflows.definitions.model import Approval, Child, Wait
 from coord.core.workflows.errors import not_resumable_text, workflow_not_found
 from coord.core.workflows.evaluation.cleanup import handler_spec
-from coord.core.workflows.lifecycle.keys import is_queued, turn_text
+from coord.core.workflows.lifecycle.keys import is_queued, key_holder, turn_text
 from coord.core.workflows.operations.redrive import has_failed, plan_resume
 from coord.core.workflows.queries.reasons import no_result_reason, whole_reason
 from coord.core.workflows.queries.views import state_of
@@ -75,6 +76,7 @@ class NodeReason(NamedTuple):
     state: NodeState
     reason: str
     waits_for: tuple[str, ...] = ()
+    lead: Lead = NO_LEAD
 
 
 class Explanation(NamedTuple):
@@ -82,6 +84,7 @@ class Explanation(NamedTuple):
 
     summary: str
     nodes: tuple[NodeReason, ...]
+    lead: Lead = NO_LEAD
 
 
 def explain_workflow(
@@ -112,7 +115,8 @@ def explain_workflow(
     found += islice(_doubts(state, workflow), _MAX_EXPLAINED - len(found))
     found += _why_handlers(state, workflow, now_ms, caller)
     in_all = tables.graph(workflow).count
-    return Explanation(_summary(state, workflow, in_all, waiting), tuple(found))
+    summary, lead = _summary(state, workflow, in_all, waiting)
+    return Explanation(summary, tuple(found), lead)
 
 
 def _doubts(state: State, workflow: Workflow) -> Iterator[NodeReason]:
@@ -123,7 +127,7 @@ def _doubts(state: State, workflow: Workflow) -> Iterator[NodeReason]:
             yield NodeReason(spec.name, tables.nodes[workflow.serial, place].state, text)
 
 
-def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str:
+def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> tuple[str, Lead]:
     name, shown = ascii(workflow.name[1]), workflow.state.name.lower()
     status = _STATUS.get(shown, f"is {shown}")
     text = f"Workflow {name} {status}: {workflow.ended} of {in_all} nodes have finished"
@@ -141,36 +145,36 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += "; it is waiting for the leader to read values on disk"
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
-    pin = state.task_tables.releases.workflows.get(workflow.serial)
+    move, pin = "", state.task_tables.releases.workflows.get(workflow.serial)
     if pin and pin.types and pin.target != ANY_RELEASE and has_failed(flow_tables(state), workflow):
         move = cited(
             "coord deployment move", pin.target or pin.release, "NEW", ("--workflow", "ID")
         )
-        if state.level >= PARKING_MOVE_LEVEL:
-            move = f"{RETRY_LATEST} for a dead node's task, or {move}"
-        text += f"; it is pinned to its release, so a fix in newer code needs {move}"
-    advice = _advice(state, workflow)
-    return f"{text}. {advice}." if advice else f"{text}."
+        retry = f"{RETRY_LATEST} for a dead node's task, or " * (state.level >= PARKING_MOVE_LEVEL)
+        text += f"; it is pinned to its release, so a fix in newer code needs {retry}{move}"
+    advice, remedy = _advice(state, workflow)
+    lead = Lead(workflow_id=key_holder(flow_tables(state), workflow), remedy=remedy, move=move)
+    return f"{text}. {advice}." if advice else f"{text}.", lead
 
 
-def _advice(state: State, workflow: Workflow) -> str:
-    """Return how to continue a workflow that has failed. It runs the checks of a resume, so it
-    never advises one that would be refused."""
+def _advice(state: State, workflow: Workflow) -> tuple[str, str]:
+    """Return how to continue a workflow that has failed, and the code of that remedy. It runs the
+    checks of a resume, so it never advises one that would be refused."""
     tables = flow_tables(state)
     if workflow.state not in TERMINAL or not has_failed(tables, workflow):
-        return ""
+        return "", ""
     if state.level < RESUME_LEVEL:
-        return f"Resuming it needs feature level {RESUME_LEVEL}"
+        return f"Resuming it needs feature level {RESUME_LEVEL}", ""
     plan = plan_resume(tables, workflow, state.level)
     if not isinstance(plan, Rejected):
-        return f"Resume it with {cited('coord workflow redrive', plan[0].name[1])}"
+        return f"Resume it with {cited('coord workflow redrive', plan[0].name[1])}", "REDRIVE"
     values = dict(plan.metadata)
     if "run_id" in values:
-        return f"It can be resumed once run {values['run_id']} of its schedule has finished"
-    return not_resumable_text(values).replace("w", "W", 1) if "obstacle" in values else ""
+        return f"It can be resumed once run {values['run_id']} of its schedule has finished", ""
+    return not_resumable_text(values).replace("w", "W", 1) if "obstacle" in values else "", ""
 
 
-_Said = tuple[str, tuple[str, ...]]
+_Said = tuple[str, tuple[str, ...]] | tuple[str, tuple[str, ...], Lead]
 
 
 def _why(
@@ -185,7 +189,7 @@ def _why(
     if node.state is NodeState.COMPENSATING:
         undo = graph.nodes[place].compensate
         if undo is None:
-            return _why_child_undone(state, workflow, place), ()
+            return _why_child_undone(state, workflow, place)
         return _why_task(state, workflow, _latest_of(state, workflow, place), undo, now_ms, caller)
     if node.asks:
         return _why_asking(state, workflow, graph.nodes[place].name, node), ()
@@ -206,9 +210,10 @@ def _why(
         return (
             f"it is waiting for the signal {names}" if names else "it is waiting for its timer",
             (),
+            Lead(signal="".join(does.signals[:1])),
         )
     if isinstance(does, Child):
-        return _why_child(state, workflow, node), ()
+        return _why_child(state, workflow, node)
     serials = [node.task] if node.tasks is None else node.tasks[-_MAX_EXPLAINED:]
     return _why_task(state, workflow, serials, does, now_ms, caller)
 
@@ -219,12 +224,16 @@ def _latest_of(state: State, workflow: Workflow, place: int) -> list[int]:
     return [task.serial for task in tasks if task and task.flow and task.flow.node == place]
 
 
-def _why_child_undone(state: State, workflow: Workflow, place: int) -> str:
+def _why_child_undone(state: State, workflow: Workflow, place: int) -> _Said:
     serials = (workflow.undoable or {}).get(place)
     if not serials:
-        return "its compensation is about to finish"
+        return "its compensation is about to finish", ()
     child = flow_tables(state).workflows[serials[-1]]
-    return f"it is waiting for workflow {child.name[1]!a} to be compensated"
+    return (
+        f"it is waiting for workflow {child.name[1]!a} to be compensated",
+        (),
+        Lead(workflow_id=child.name[1]),
+    )
 
 
 def _why_handlers(
@@ -295,19 +304,19 @@ def _why_undecided(does: Approval, node: FlowNode) -> str:
     return f'"{asked}": {text}' if asked else text
 
 
-def _why_child(state: State, workflow: Workflow, node: FlowNode) -> str:
+def _why_child(state: State, workflow: Workflow, node: FlowNode) -> _Said:
     units = [
         child
         for serial in node.tasks or [node.workflow]
         if (child := flow_tables(state).workflows.get(serial)) and child.state not in TERMINAL
     ]
+    if not units:
+        return _why_not_yet(workflow, "its workflow is about to start"), ()
+    child, lead = units[0], Lead(workflow_id=units[0].name[1])
     if len(units) > 1:
-        return f"it is waiting for {len(units)} workflows, including {units[0].name[1]!a}"
-    child = units[0] if units else None
-    if child is None:
-        return _why_not_yet(workflow, "its workflow is about to start")
+        return f"it is waiting for {len(units)} workflows, including {child.name[1]!a}", (), lead
     shown = "queued for its concurrency key" if is_queued(child) else child.state.name.lower()
-    return f"it is waiting for workflow {child.name[1]!a}, which is {shown}"
+    return f"it is waiting for workflow {child.name[1]!a}, which is {shown}", (), lead
 
 
 def _why_not_yet(workflow: Workflow, otherwise: str) -> str:
@@ -331,7 +340,7 @@ def _why_task(
     if any(task.state is TaskState.CLAIMED for task in waiting):
         return None
     found = explain_task(state, waiting[0].task_id, now_ms, workflow.name[0], caller)
-    return None if isinstance(found, Rejected) else (found.summary, ())
+    return None if isinstance(found, Rejected) else (found.summary, (), Lead(waiting[0].task_id))
 
 
 _LIVE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
@@ -419,6 +428,8 @@ def stuck_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
         demands = None if task is None or task.needs is None else task.needs.demands
         if task is None or demands is None or task.state is not READY:
             continue
+        if return_cause(task) in NOT_CAUSED_BY_CODE:
+            return f"task {task.task_id} is parked: it needs an operator's decision"
         if has_changed(task):
             return f"task {task.task_id} is parked: its replay differs from its journal"
         if is_foreign(task):

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from coord.common.records import NamedTuple
+from coord.common.released_messages import HAS_WAITED
 from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
@@ -21,7 +22,6 @@ from coord.core.tasks.records import LastAttempt, Task, serial_of
 MAX_TAIL_BYTES: Final = 65_536
 _MAX_OPEN_BYTES: Final = 16_384
 _UNSEAL_US: Final = 8  # for each entry
-_HAS_WAITED: Final = "the handler has waited"
 _ENTRY_BYTES: Final = 100  # of an entry in a message, beside its key and its outcome
 
 
@@ -52,7 +52,7 @@ def unsealing_us(state: State, task_ids: Iterable[str]) -> int:
 
 def handover(state: State, task: Task, last: LastAttempt, max_bytes: int) -> Handover:
     """Return what earlier holders have left, with the last `max_bytes` of the journal."""
-    reason = error_text(task) if last.returned is None else last.returned or _HAS_WAITED
+    reason = error_text(task) if last.returned is None else last.returned or HAS_WAITED
     journals = journal_of(state).journals
     if max_bytes < MAX_TAIL_BYTES and (length := journals.sealed_length(task.serial)):
         return Handover(last, reason, length, (), ())  # a large claim must not decode them all

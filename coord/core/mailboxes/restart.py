@@ -9,10 +9,13 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
+from coord.common.causes import ReturnCause
 from coord.common.pointers import is_pointer
+from coord.common.released_messages import RESTARTED
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.journal_blocks import LOCK_SIGNAL
+from coord.core.base.levels import CAUSES_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import OUTCOME, check_upload, drop_files, names_in, take_upload
@@ -33,7 +36,7 @@ from coord.core.tasks.boards import BOARD_SIGNAL
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
 from coord.core.tasks.lifecycle.readmitting import readmit
-from coord.core.tasks.mail import REPLY, RESTARTED, Restart
+from coord.core.tasks.mail import REPLY, Restart
 from coord.core.tasks.pinning import loosen
 from coord.core.tasks.records import LastAttempt, Lease, Task
 from coord.core.tasks.spec import PayloadForm
@@ -85,7 +88,8 @@ def restart_task(
     lease.result = Result.SUCCESS  # for limits, the run was an attempt that has ended well
     end_attempt(ctx, task)
     clear_rejections(ctx, tasks, task)
-    task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, RESTARTED)
+    cause = ReturnCause.RESTARTED.value if ctx.level >= CAUSES_LEVEL else ""
+    task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, RESTARTED, cause)
     note_error(task, "")
     readmit(ctx, tasks, task, origin_of_restart(task, restart))
     return None

@@ -10,6 +10,7 @@ from itertools import chain, islice
 from typing import Final
 
 from coord.common.records import NamedTuple
+from coord.common.released_messages import SUPERSEDED
 from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
 from coord.core.base.levels import ADOPT_ON_MOVE_LEVEL
@@ -32,7 +33,7 @@ from coord.core.mailboxes.saving import drop_state
 from coord.core.mailboxes.state import Agent, MailboxTables, topic_of
 from coord.core.mailboxes.turns import Receipt, count_scan, has_acted, receipts, state_version
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.causes import note_error
+from coord.core.tasks.causes import note_error, note_succession
 from coord.core.tasks.lifecycle.ending import cancel, cancel_dead
 from coord.core.tasks.mail import MAILBOX, awaited_mailboxes, served_mailbox
 from coord.core.tasks.records import Task
@@ -40,8 +41,7 @@ from coord.core.tasks.states import CLAIMED, DEAD, SUSPENDED
 from coord.core.topics import pending
 
 _REVIEWED_AT_A_TIME: Final = 16
-_SUPERSEDED: Final = "its agent has continued without it"
-_RESENT: Final = _SUPERSEDED + ", so its dead letters were delivered again"
+_RESENT: Final = SUPERSEDED + ", so its dead letters were delivered again"
 _DELETED: Final = "its mailbox was deleted"
 
 
@@ -112,7 +112,8 @@ def prepare_retry(ctx: Context, tables: MailboxTables, task: Task) -> bool:
         if not _would_repeat(tables, task, plan):
             is_resent = _resend(ctx, tables, name, task, plan.letters)
             if task.state is DEAD:
-                note_error(task, _RESENT if is_resent else _SUPERSEDED)
+                note_error(task, _RESENT if is_resent else SUPERSEDED)
+                note_succession(ctx, task)
                 cancel_dead(ctx, tasks, tasks.queues.edit(task.queue), task)
         ctx.next_revision()
         return False
@@ -161,10 +162,14 @@ def _only_waits(tables: MailboxTables, name: Name, task: Task) -> bool:
     return task.state is SUSPENDED and not task.ready_at_ms and _is_idle(tables, name, task)
 
 
-def _retire(ctx: Context, tables: MailboxTables, task: Task, reason: str) -> None:
+def _retire(
+    ctx: Context, tables: MailboxTables, task: Task, reason: str, *, is_succeeded: bool = False
+) -> None:
     """Cancel a task. Unlike a cancellation by an operator, this leaves its agent paused."""
     tasks, pause = tables.tasks, pause_to_keep(ctx, tables, task)
     note_error(tasks.tasks.edit(task.serial), reason)
+    if is_succeeded:
+        note_succession(ctx, tasks.tasks.edit(task.serial))
     cancel(ctx, tasks, tasks.queues.edit(task.queue), task)
     if pause is not None:
         remember(tables, *pause)
@@ -211,7 +216,7 @@ def _review_line(ctx: Context, tables: MailboxTables, name: Name, queue: Name) -
 
 
 def _supersede(ctx: Context, tables: MailboxTables, name: Name, task: Task) -> None:
-    _retire(ctx, tables, task, _SUPERSEDED)
+    _retire(ctx, tables, task, SUPERSEDED, is_succeeded=True)
     if not has_acted(tables, task):
         _resend(ctx, tables, name, task, own_receipts(tables, name, receipts(tables, task)))
 

@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.common.released_messages import UNDECLARED
 from coord.core.base.context import Context
-from coord.core.base.levels import DECLARATIONS_LEVEL, ISOLATION_LEVEL, RETRY_POLICY_LEVEL
+from coord.core.base.levels import (
+    CAUSES_LEVEL,
+    DECLARATIONS_LEVEL,
+    ISOLATION_LEVEL,
+    RETRY_POLICY_LEVEL,
+)
 from coord.core.base.names import Name
 from coord.core.base.request import Done
 from coord.core.base.table import GivenRow
@@ -15,7 +21,6 @@ from coord.core.tasks.retry_policy import POLICY_FIELDS
 from coord.core.tasks.spec import StoredOptions
 
 _MAX_EARLIER: Final = 16
-_UNDECLARED: Final = "not declared by version "  # begins the reason of a pause
 
 
 def begin_change(tables: ScheduleTables, found: Schedule) -> Schedule:
@@ -38,9 +43,14 @@ def continue_from_now(ctx: Context, schedule: Schedule) -> None:
     schedule.earlier = ()
 
 
+def pause(ctx: Context, schedule: Schedule, reason: str, version: str = "") -> None:
+    """Pause a schedule for an operator, or for the deploy of a `version`."""
+    schedule.pause, schedule.paused_by = reason, version if ctx.level >= CAUSES_LEVEL else None
+
+
 def is_retired(ctx: Context, schedule: Schedule) -> bool:
     """Return whether a deploy has paused a schedule, so that another deploy may resume it."""
-    return ctx.level >= DECLARATIONS_LEVEL and (schedule.pause or "").startswith(_UNDECLARED)
+    return ctx.level >= DECLARATIONS_LEVEL and schedule.retired_by is not None
 
 
 def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = "") -> str:
@@ -63,9 +73,9 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     schedule = begin_change(tables, found)
     schedule.is_manual = is_manual
     if was_retired:
-        if schedule.pause != _UNDECLARED + version:  # otherwise its declaration was only late
+        if schedule.retired_by != version:  # otherwise its declaration was only late
             continue_from_now(ctx, schedule)
-        schedule.pause = None
+        schedule.pause = schedule.paused_by = None
     if schedule.timing != new.timing:
         _end_timing(ctx, schedule)
     schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
@@ -120,5 +130,5 @@ def retire(ctx: Context, tables: ScheduleTables, name: Name, version: str) -> No
     found = tables.schedules.get(name)
     if found is not None and found.pause is None and not found.is_manual:
         schedule = begin_change(tables, found)
-        schedule.pause = _UNDECLARED + version
+        pause(ctx, schedule, UNDECLARED + version, version)
         end_change(ctx, tables, schedule)

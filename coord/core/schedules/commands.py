@@ -33,6 +33,7 @@ from coord.core.schedules.changes import (
     continue_from_now,
     end_change,
     is_retired,
+    pause,
     store,
 )
 from coord.core.schedules.errors import SENTENCES, backfill_is_open, run_is_open, schedule_not_found
@@ -324,7 +325,7 @@ def _pause(ctx: Context, tables: ScheduleTables, command: PauseSchedule) -> Reje
         return schedule_not_found(command.name)
     schedule = begin_change(tables, found)
     earlier = "" if is_retired(ctx, schedule) else schedule.pause
-    schedule.pause = command.reason or earlier or ""
+    pause(ctx, schedule, command.reason or earlier or "")
     if schedule.backfill is not None:
         schedule.backfill = schedule.backfill._replace(held=True)
     return end_change(ctx, tables, schedule)
@@ -352,7 +353,7 @@ def _resume(ctx: Context, tables: ScheduleTables, command: ResumeSchedule) -> Re
     if found.pause is None:
         return Done(ctx.revision)
     schedule = begin_change(tables, found)
-    schedule.pause = None
+    schedule.pause = schedule.paused_by = None
     continue_from_now(ctx, schedule)
     if schedule.backfill is not None:
         schedule.backfill = schedule.backfill._replace(held=False)

@@ -8,6 +8,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
+from coord.common import released_messages
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
@@ -116,7 +117,17 @@ class Schedule:
     backfill: Backfill | None = None
     earlier: tuple[tuple[Timing, int], ...] = ()  # timings of overdue times, each with its end
     is_manual: bool = False  # its settings were stored without a version, so no deploy pauses it
+    # While it is paused: the version whose deploy did that, or "" for an operator. None if that was
+    # below level 14.
+    paused_by: str | None = None
     wake_ms: int = NEVER  # derived: its place in `ScheduleTables.agenda`
+
+    @property
+    def retired_by(self) -> str | None:
+        """The version whose deploy has paused it by not declaring it, if any."""
+        if self.paused_by is None:
+            return released_messages.retiring_version(self.pause or "")
+        return self.paused_by or None
 
     def start_ms(self, due_ms: int) -> int:
         """Return when the run of a due time starts. The jitter is the same on every node."""
@@ -225,6 +236,8 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         backfill_row,
     )
     earlier = tuple([(tuple(timing), end_ms) for timing, end_ms in one.earlier])
+    if one.paused_by is not None:
+        return (*row, earlier, one.is_manual, one.paused_by)
     if one.is_manual:
         return (*row, earlier, True)
     return (*row, earlier) if earlier else row
@@ -238,7 +251,8 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
     run, problem, backfill = row[14:17]
     if len(row) > 17:
         one.earlier = tuple([(Timing(*old), end_ms) for old, end_ms in row[17]])
-    one.is_manual = len(row) > 18
+    one.is_manual = len(row) > 18 and row[18]
+    one.paused_by = row[19] if len(row) > 19 else None
     if run is not None:
         one.last_run = Run(*run)
     if problem is not None:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from coord.common.advice import Quoted, cited
+from coord.common.causes import NOT_CAUSED_BY_CODE, OF_REPLAY, ReturnCause
 from coord.common.records import NamedTuple
 from coord.core.base.sentences import counted, duration_text
 from coord.core.scheduling.lanes import ClassKey
@@ -54,6 +55,7 @@ class Blocker(NamedTuple):
     why: str
     unblocks_when: str
     since_ms: int = 0
+    holder: str = ""  # a task that has the concurrency key
 
 
 def misplaced(
@@ -61,14 +63,10 @@ def misplaced(
     queue: str,
     key: ClassKey,
     workers: Sequence[int],
-    *,
-    changed: bool = False,
-    foreign: bool = False,
-    lost_lock: bool = False,
+    cause: str = "",
 ) -> list[Blocker]:
-    """Why none of these workers of a queue has room for a scheduling class. With `changed`, the
-    task is parked for its journal rather than its payload, and with `foreign` for that journal's
-    dialect. With `lost_lock`, no code could continue it."""
+    """Why none of these workers of a queue has room for a scheduling class. `cause` is the
+    `ReturnCause` of a task in it."""
     some = f"a worker for queue {queue!a}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
@@ -79,13 +77,19 @@ def misplaced(
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} stops draining")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
     if not unmet and any(has_rejected(tables, one, key) for one in offering):
-        if foreign:
+        if cause == ReturnCause.FOREIGN_JOURNAL:
             why = f"no eligible worker for queue {queue!a} can read its journal; {count}"
             return [Blocker(PLACEMENT, "journal", PARKED, why, f"{some} uses the same dialect")]
-        if lost_lock:
+        if cause == ReturnCause.LOST_LOCK:
             why, when = "it has lost a lock", "an operator reruns the block or cancels the task"
             return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
-        if changed:
+        if cause in NOT_CAUSED_BY_CODE:
+            why, when = "it needs a decision", "an operator resolves the task"
+            return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
+        if cause == ReturnCause.RELEASE_CANNOT_START:
+            when = "an operator moves the run, or removes the cause and restarts a worker"
+            return [Blocker(PLACEMENT, "release", PARKED, "no worker can start its release", when)]
+        if cause in OF_REPLAY:
             why = f"no eligible worker for queue {queue!a} can replay it; {count}"
             when = f"{some} runs the earlier code, or an operator resolves the task"
             return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
@@ -290,7 +294,7 @@ def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
         if most == 1
         else f"fewer than {most} tasks with this key are running"
     )
-    return Blocker(CONCURRENCY, key, "CONCURRENCY", why, when)
+    return Blocker(CONCURRENCY, key, "CONCURRENCY", why, when, holder="".join(running[:1]))
 
 
 def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = "") -> Blocker:
@@ -301,12 +305,16 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
     why += f", and {ahead} more {'task is' if ahead == 1 else 'tasks are'} ahead" if ahead else ""
     if state == "parked":
         why += f": {cited('coord task explain', holder)} shows how to continue it"
-        return Blocker(CONCURRENCY, key, "KEY_BLOCKED", why, f"{holder} continues and finishes")
+        return Blocker(
+            CONCURRENCY, key, "KEY_BLOCKED", why, f"{holder} continues and finishes", holder=holder
+        )
     if state != "dead":
-        return Blocker(CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish")
+        return Blocker(
+            CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish", holder=holder
+        )
     remedy = f"run {cited('coord task retry', holder)}"
     if workflow:
         remedy = f"check whether its workflow {workflow!a} can be resumed"
     advice = f"{remedy}, or run {cited('coord task cancel', holder)} to skip it"
     when = f"{holder} completes or is cancelled"
-    return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when)
+    return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when, holder=holder)

@@ -9,10 +9,14 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from coord.common import released_messages
+from coord.common.causes import REPORTED
 from coord.core.base.context import Context
-from coord.core.base.levels import EARLIER_ERROR_LEVEL, REASONS_LEVEL
+from coord.core.base.levels import CAUSES_LEVEL, EARLIER_ERROR_LEVEL, REASONS_LEVEL
 from coord.core.sessions.state import SessionEnd
+from coord.core.tasks.labels import MAILBOX_LABEL
 from coord.core.tasks.records import Task
+from coord.core.tasks.states import DEAD
 
 
 class Cause(IntEnum):
@@ -34,16 +38,16 @@ class Cause(IntEnum):
     ARGUMENTS_UNREAD = 14  # see `coord.core.tasks.declared.catching_up`
     OPTIONS_REFUSED = 15
     EARLIER_ERROR = 16  # it was cancelled without a reason, and keeps its `last_error`
+    AGENT_CONTINUED = 17  # without this instance; its `last_error` says more
 
 
-_TOTAL_TIMEOUT: Final = "total time-out"
 _STORED: Final = {
     Cause.SESSION_EXPIRED: "session expired",
     Cause.SESSION_CLOSED: "session closed",
     Cause.NO_HEARTBEAT: "no heartbeat for {} ms",
     Cause.ATTEMPT_TIMEOUT: "attempt time-out of {} ms is over",
     Cause.NO_PROGRESS: "no progress for {} ms",
-    Cause.TOTAL_TIMEOUT: _TOTAL_TIMEOUT + " of {} ms is over",
+    Cause.TOTAL_TIMEOUT: "total time-out of {} ms is over",
     Cause.QUEUE_DELETED: "its queue was deleted",
     Cause.NOT_STARTED: "no worker took it within {} ms",
     Cause.KEY_IN_USE: "its concurrency key was in use by task t{}",
@@ -104,6 +108,12 @@ def note_cancellation(ctx: Context, task: Task, reason: str) -> None:
         task.cause = (int(Cause.EARLIER_ERROR), 0)
 
 
+def note_succession(ctx: Context, task: Task) -> None:
+    """Record that the error of a cancelled task is about its agent having continued."""
+    if ctx.level >= CAUSES_LEVEL:
+        task.cause = (int(Cause.AGENT_CONTINUED), 0)
+
+
 def is_earlier_error(task: Task) -> bool:
     """Return whether the error of a cancelled task is that of an earlier failure."""
     cause = task.cause[0] if task.cause else 0
@@ -120,20 +130,30 @@ def stored_error_text(task: Task) -> str:
     return _in_words(task, _STORED)
 
 
-def is_total_timeout(task: Task) -> bool:
-    """Return whether its total time-out ended it."""
-    if task.cause is None:
-        return task.last_error.startswith(_TOTAL_TIMEOUT)
-    return task.cause[0] == Cause.TOTAL_TIMEOUT
+def error_cause(task: Task) -> str:
+    """Return the name of the cause of `error_text`, REPORTED for free text, or ""."""
+    if task.cause is not None and task.cause[0] != Cause.EARLIER_ERROR:
+        return Cause(task.cause[0]).name
+    if task.cause is not None or not task.last_error:
+        return task.last_error and REPORTED
+    # Older levels stored these two only as sentences, which a user may also have written.
+    cause = released_messages.error_cause(task.last_error)
+    if cause == Cause.TOTAL_TIMEOUT.name and task.options.total_timeout_ms and task.state is DEAD:
+        return cause
+    is_agent = any(name == MAILBOX_LABEL for name, _ in task.labels)
+    return cause if cause == Cause.AGENT_CONTINUED.name and is_agent else REPORTED
 
 
-def is_start_timeout(task: Task) -> bool:
-    """Return whether a task is dead because no worker claimed it in time."""
-    return task.cause is not None and task.cause[0] == Cause.NOT_STARTED
+def last_return_cause(task: Task) -> str:
+    """Return the `ReturnCause` with which the previous attempt has ended, or ""."""
+    last = task.last_attempt
+    if last is None or not last.returned:
+        return ""
+    return last.cause or released_messages.return_cause(last.returned)
 
 
 def _in_words(task: Task, sentences: dict[Cause, str]) -> str:
-    if task.cause is None or task.cause[0] == Cause.EARLIER_ERROR:
+    if task.cause is None or task.cause[0] not in sentences:
         return task.last_error
     cause, value = task.cause
     return sentences[Cause(cause)].format(value)

@@ -32,7 +32,6 @@ FAILED_REPLY: Final = REPLY + "failed:"
 QUESTION: Final = "$question:"
 """Followed by a signal, this says that a person's answer is awaited: see `coord.core.events`."""
 
-RESTARTED: Final = "the handler has restarted itself"
 """The reason in the `LastAttempt` of a task, until its first lease after a restart ends."""
 
 

@@ -6,21 +6,18 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
-from coord.common.lost_locks import LOST_LOCK
+from coord.common import released_messages
+from coord.common.causes import OF_REPLAY, ReturnCause
+from coord.core.base.context import Context
+from coord.core.base.levels import CAUSES_LEVEL
 from coord.core.scheduling.lanes import SchedulingClass
 from coord.core.scheduling.needs import Rejections
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered
-from coord.core.tasks.records import Task, serial_of_rank
+from coord.core.tasks.records import GivenBack, Task, serial_of_rank
 from coord.core.tasks.tables import TaskTables
 
-# Begins the reason of a worker that parks a run because its replay contradicts the journal. Unlike
-# a field of the request, the reason is also stored by clusters below CHANGED_REPLAY_LEVEL.
-CHANGED_REASON: Final = "the replay differs from the journal: "
-# Begins the reason of a run that has lost a lock of `ctx.lock`. The rest names the remedies.
-LOST_LOCK_REASON: Final = f"{CHANGED_REASON}{LOST_LOCK}"
-# Begins the reason with which the leader takes a task from a worker of another journal dialect.
-FOREIGN_REASON: Final = "the journal cannot be read: "
+_CAUSES: Final = {str(one): str(one) for one in ReturnCause}  # so that tasks share the strings
 _MAX_LANES_SEEN: Final = 256
 
 
@@ -29,22 +26,41 @@ def rejections_of(task: Task) -> Rejections | None:
     return task.needs and task.needs.demands and task.needs.demands.rejections
 
 
+def note_return(ctx: Context, task: Task, reason: str, cause: str, *, parks: bool = False) -> None:
+    """Record why the holder of a task returns it. `task` comes from `edit`. Older workers, and
+    those in other languages, send only the reason."""
+    assert task.lease is not None
+    if ctx.level < CAUSES_LEVEL:
+        cause = ""
+    else:
+        cause = cause if cause in _CAUSES else released_messages.return_cause(reason)
+        cause = _CAUSES[ReturnCause.OTHER if cause in OF_REPLAY and not parks else cause]
+    task.given_back = GivenBack(task.lease.worker, reason, ctx.wall_ms, cause)
+
+
+def return_cause(task: Task) -> str:
+    """Return the `ReturnCause` of a task that was returned and not claimed since, or ""."""
+    if task.given_back is None or task.finished:
+        return ""
+    cause = task.given_back.cause or released_messages.return_cause(task.given_back.reason)
+    return ReturnCause.PAYLOAD if cause == ReturnCause.OTHER and rejections_of(task) else cause
+
+
 def parked_reason(task: Task) -> str:
     """Return the reason with which a worker has parked a task, or "" if it is not parked."""
     if task.given_back is None or task.finished:
         return ""
-    reason = task.given_back[1]
-    return reason if rejections_of(task) or reason.startswith(CHANGED_REASON) else ""
+    return task.given_back.reason if rejections_of(task) or has_changed(task) else ""
 
 
 def has_changed(task: Task) -> bool:
-    """Return whether a task is parked because its code or configuration has changed."""
-    return parked_reason(task).startswith(CHANGED_REASON)
+    """Return whether a task is parked because its replay cannot continue."""
+    return return_cause(task) in OF_REPLAY
 
 
 def is_foreign(task: Task) -> bool:
     """Return whether a task was last taken from a worker that cannot read its journal."""
-    return task.given_back is not None and task.given_back[1].startswith(FOREIGN_REASON)
+    return return_cause(task) == ReturnCause.FOREIGN_JOURNAL
 
 
 def is_kept_from_workers(task: Task) -> bool:

@@ -21,14 +21,14 @@ from coord.core.tasks.attempts.leases import check_holder, not_held
 from coord.core.tasks.cache.sharing import (
     why_not_cached,
 )
-from coord.core.tasks.causes import error_text
+from coord.core.tasks.causes import error_cause, error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.holding import paused_by
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
-from coord.core.tasks.parking import parked_reason
+from coord.core.tasks.parking import parked_reason, return_cause
 from coord.core.tasks.queues.quota import Taken, counted_for
 from coord.core.tasks.queues.records import NamespaceQuota, Queue, RetentionPolicy
 from coord.core.tasks.records import NO_HINTS, Task, serial_of, serial_of_rank, task_id_of
@@ -74,6 +74,8 @@ class TaskInfo(NamedTuple):
     release: str = ""
     stop_error: str = ""
     paused_by: str = ""
+    return_cause: str = ""
+    error_cause: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -164,7 +166,9 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
         trace_id=trace_id_of(trace_of(state.task_tables, task)),
         cached_from=task_id_of(task.cached_from) if task.cached_from else "",
-        parked=parked_reason(task),
+        parked=parked_reason(task) if task.given_back else "",
+        return_cause=return_cause(task) if task.given_back else "",
+        error_cause=error_cause(task) if task.cause or task.last_error else "",
         not_cached=why_not_cached(task),
         merged_into=merged_into(state.task_tables, task),
         release=task.release,

@@ -87,12 +87,22 @@ class LimitUse(NamedTuple):
 
 class LastAttempt(NamedTuple):
     """The previous holder of a task, and how its attempt ended. The task's error says why, unless
-    the holder released it: then `returned` is the reason."""
+    the holder released it: then `returned` is the reason, and `cause` its `ReturnCause`."""
 
     worker: str
     attempt: int  # 0: it was before feature level 4, and nothing is known
     ended_wall_ms: int
     returned: str | None
+    cause: str = ""  # from level 14 on
+
+
+class GivenBack(NamedTuple):
+    """Who has returned a task with a reason, and when."""
+
+    worker: str
+    reason: str
+    wall_ms: int
+    cause: str = ""  # a `ReturnCause`; from level 14 on
 
 
 class Wait(NamedTuple):
@@ -178,8 +188,7 @@ class Task:
     result: Value = b""
     last_error: str = ""
     finished_wall_ms: int = 0
-    # Who gave it back with a reason last, the reason, and when (wall); until it is claimed.
-    given_back: tuple[str, str, int] | None = None
+    given_back: GivenBack | None = None  # until it is claimed
     spec_digest: int = 0  # of what was asked for under its idempotency key; 0: not noted
     # Why it failed or ended without a word of its worker: a `coord.core.tasks.causes.Cause`, and
     # the number that it names.
@@ -231,13 +240,14 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
+    back = t.given_back and t.given_back[: 4 if t.given_back.cause else 3]
+    last = t.last_attempt and t.last_attempt[: 5 if t.last_attempt.cause else 4]
     is_marked = t.cache_key or t.dialect or t.release or t.stop_error or t.holds_key
     if t.flow is not None or t.spending is not None or t.trace or t.parked or is_marked:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
-        last = None if t.last_attempt is None else tuple(t.last_attempt)
         wait = None if t.wait is None else tuple(t.wait)
-        rest = (t.given_back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
+        rest = (back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
         row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
         spending = None if t.spending is None else spending_row(t.spending)
         if is_marked:
@@ -258,18 +268,18 @@ def encode_task(_: int, t: Task) -> Row:
     if t.hints is not None or t.overloads or t.last_attempt is not None:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
-        row = (*row, t.given_back, t.spec_digest, t.cause, needs, hints)
+        row = (*row, back, t.spec_digest, t.cause, needs, hints)
         if t.last_attempt is not None:  # whoever waits has been at it before
-            row = (*row, t.overloads, tuple(t.last_attempt))
+            row = (*row, t.overloads, last)
             return row if t.wait is None else (*row, tuple(t.wait))
         return (*row, t.overloads) if t.overloads else row
     if t.needs is not None:
-        return (*row, t.given_back, t.spec_digest, t.cause, encode_needs(t.needs))
+        return (*row, back, t.spec_digest, t.cause, encode_needs(t.needs))
     if t.cause is not None:
-        return (*row, t.given_back, t.spec_digest, t.cause)
+        return (*row, back, t.spec_digest, t.cause)
     if t.spec_digest:
-        return (*row, t.given_back, t.spec_digest)
-    return row if t.given_back is None else (*row, t.given_back)
+        return (*row, back, t.spec_digest)
+    return row if back is None else (*row, back)
 
 
 @lru_cache(4_096)
@@ -387,8 +397,7 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
 def _decode_later_fields(task: Task, row: GivenRow) -> None:
     """Set the fields that came after level 0."""
     if row[24] is not None:
-        worker, reason, at_wall_ms = row[24]
-        task.given_back = (worker, reason, at_wall_ms)
+        task.given_back = GivenBack(*row[24])
     if len(row) > 25:
         task.spec_digest = row[25]
     if len(row) > 26 and row[26] is not None:
@@ -437,7 +446,7 @@ def share_fields(task: Task) -> None:
     task.submitted_wall_ms = _shared(task.submitted_wall_ms)
     if (last := task.last_attempt) is not None:
         worker = _shared(last.worker)
-        last = LastAttempt(worker, last.attempt, last.ended_wall_ms, last.returned)
+        last = LastAttempt(worker, last.attempt, last.ended_wall_ms, last.returned, last.cause)
         task.last_attempt = last if last.returned else _shared(last)
     if (wait := task.wait) is not None:
         key, names = _shared(wait.key), _shared(wait.names)

@@ -5,7 +5,7 @@ release of the holder that records a call in its journal, or that creates it as 
 can name it. A workflow passes on to its tasks the release that has started it, or else the one that
 has completed its first node.
 
-If a worker's own code cannot continue a run, it returns the task with `STAYS_REASON`. The task is
+If a worker's own code cannot continue a run, it returns the task as STAYS_ON_RELEASE. The task is
 then *behind*: such workers run it with the code of its release, until it next waits, restarts or is
 retried. Its children are *bound* to that release: their arguments may mean something else to newer
 code, which no replay can detect, so workers return them after every wait too. A restart or an
@@ -16,11 +16,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common import released_messages
+from coord.common.causes import ReturnCause
 from coord.common.records import NamedTuple
 from coord.core.base.levels import RELEASES_LEVEL
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.state import SchedulingTables
+from coord.core.tasks.causes import last_return_cause
 from coord.core.tasks.records import ReleasePin, Task
 from coord.core.tasks.states import COMPLETED
 
@@ -28,13 +31,11 @@ RELEASE_LABEL: Final = "coord/release"
 PINS_LABEL: Final = "coord/pins-releases"
 ANY_RELEASE: Final = "*"  # as the target of a pin: that of the next worker
 PINNED: Final = ReleasePin()
-# These begin the reasons with which a worker returns a task to its release, or takes it from there.
-STAYS_REASON: Final = "it continues on its release: "
-UNUSABLE_REASON: Final = "its release cannot continue it: "
 
 _NAME_CHARS: Final = 16
 _KINDS: Final = frozenset({"step", "effect", "wait"})
 _OPEN_WAITS: Final = ("pending;", "deadline;")
+_OF_RELEASES: Final = (ReturnCause.STAYS_ON_RELEASE, ReturnCause.RELEASE_UNUSABLE)
 _RETIRED: Final = "an operator has retired it"
 
 
@@ -195,7 +196,6 @@ class Releases:
             return Fallback(pin.former, False, "", False) if may_return else None
         if own in ("", task.release):
             return None
-        returned = (task.last_attempt and task.last_attempt.returned) or ""
         is_bound = task.is_bound
         if is_child and not (is_bound or problem):
             # Releases have no order. If two overlap, the holder's may be the older one.
@@ -204,22 +204,23 @@ class Releases:
             is_known = task.flow is None or created in self.workflows
             has_overlapped = is_known and task.lease.session_id < created and not task.journal_size
             is_bound = has_overlapped or self.worker_of(namespace, task.release) > 0
-        if not problem and returned.startswith(UNUSABLE_REASON) and not task.is_behind:
-            problem = returned.removeprefix(UNUSABLE_REASON)
+        is_unusable = last_return_cause(task) == ReturnCause.RELEASE_UNUSABLE
+        if is_unusable and task.last_attempt and not (problem or task.is_behind):
+            problem = released_messages.release_problem(task.last_attempt.returned or "")
         return Fallback(task.release, task.is_behind, problem, is_bound)
 
-    def note_return(self, level: int, task: Task, reason: str) -> bool:
-        """Follow the reason with which a holder returns a task. Return whether the task stays with
+    def note_return(self, level: int, task: Task, cause: str) -> bool:
+        """Follow the cause with which a holder returns a task. Return whether the task stays with
         its release or leaves it, which says nothing about the workers that have rejected it."""
         if self.fallback(level, task) is None:
             return False
         if pin := self.held_pin(task):
-            if pin.former and reason.startswith((STAYS_REASON, UNUSABLE_REASON)):
+            if pin.former and cause in _OF_RELEASES:
                 self.assign(task, pin.former, pin=pin._replace(former="", refused=task.release))
             return False
         was_behind = task.is_behind
-        if reason.startswith((STAYS_REASON, UNUSABLE_REASON)):
-            task.is_behind = reason.startswith(STAYS_REASON)
+        if cause in _OF_RELEASES:
+            task.is_behind = cause == ReturnCause.STAYS_ON_RELEASE
         return was_behind or task.is_behind
 
 

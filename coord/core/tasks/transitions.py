@@ -283,8 +283,8 @@ def _note_last_attempt(ctx: Context, task: Task, lease: Lease) -> None:
     if lease.result is not Result.RETURNED:
         task.last_attempt = LastAttempt(lease.worker, task.attempt, ctx.wall_ms, None)
     elif task.given_back is not None:
-        reason = task.given_back[1]
-        task.last_attempt = LastAttempt(lease.worker, task.attempt + 1, ctx.wall_ms, reason)
+        _, reason, _, cause = task.given_back
+        task.last_attempt = LastAttempt(lease.worker, task.attempt + 1, ctx.wall_ms, reason, cause)
 
 
 def _look_behind_gang(ctx: Context, queue: Queue, kind: str, needs: Needs) -> None:

@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, Final
 
+from coord.common.causes import ReturnCause
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import (
@@ -59,6 +60,7 @@ from coord.core.tasks.attempts.reservations import refund_rates
 from coord.core.tasks.attempts.suspension import suspend
 from coord.core.tasks.cache.sharing import Unshared, unshare
 from coord.core.tasks.cache.state import takes_turns
+from coord.core.tasks.causes import last_return_cause
 from coord.core.tasks.commands.shared import (
     FOLLOW_TRIM,
     HOLDS,
@@ -70,7 +72,7 @@ from coord.core.tasks.commands.shared import (
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
-from coord.core.tasks.mail import RESTARTED, Receipt, mailbox_in
+from coord.core.tasks.mail import Receipt, mailbox_in
 from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
@@ -211,7 +213,7 @@ def _suspend(
 
 def _is_idle_restart(tables: JournalTables, task: Task, wait: Wait) -> bool:
     """Return whether a task has restarted only to find its mailbox empty."""
-    if task.last_attempt is None or task.last_attempt.returned != RESTARTED:
+    if last_return_cause(task) != ReturnCause.RESTARTED:
         return False
     journal = tables.journals.get(task.serial)  # a plain release can give the same reason
     return journal is not None and not journal.waits and any(map(mailbox_in, wait.names))

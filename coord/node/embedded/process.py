@@ -13,6 +13,7 @@ from typing import Final, NoReturn
 import structlog
 
 from coord.common.processes.file_limit import allow_many_files
+from coord.core.base.table import NewerSnapshotError
 from coord.embedded.directory import GONE, LOCK, LOG
 from coord.embedded.launch import READY
 from coord.embedded.sockets import socket_directory
@@ -155,10 +156,12 @@ def _send(user: asyncio.StreamWriter, line: str) -> None:
             os.write(user.get_extra_info("socket").fileno(), f"{line}\n".encode(errors="replace"))
 
 
+_OF_NEWER_VERSIONS = (UnknownCommandError, NewerSnapshotError)
+
+
 def _explain(error: BaseException) -> str:
     if isinstance(error, WriteBlockedError):
         return "the disk is full; free some space, and try again"
-    # A snapshot from a newer version has no error class of its own.
-    if isinstance(error, UnknownCommandError) or "upgrade this node" in str(error):
+    if isinstance(error, _OF_NEWER_VERSIONS) or isinstance(error.__cause__, _OF_NEWER_VERSIONS):
         return "a newer version of coord wrote it; upgrade coord (the data is intact)"
     return " ".join(str(error).split()) or type(error).__name__

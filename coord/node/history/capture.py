@@ -380,7 +380,7 @@ def lease_end(task: Task, lease: Lease, wall_ms: int, now_ms: int) -> list[Any]:
         outcome = "completed"
     elif result is Result.RETURNED:  # the attempt was already taken off the count
         number, outcome = number + 1, "released"
-        reason = "" if task.given_back is None else task.given_back[1]
+        reason = "" if task.given_back is None else task.given_back.reason
     else:
         timed_out = task.cause is not None and task.cause[0] in _TIMEOUTS
         outcome = "lost" if result is Result.LOST and not timed_out else "failed"

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, cast
 
+from coord.common.causes import REPORTED
 from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
 from coord.core.state import State
-from coord.core.tasks.causes import error_text
+from coord.core.tasks.causes import error_cause, error_text
 from coord.core.tasks.holding import paused_by
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.queries.views import grace_of
@@ -33,6 +34,7 @@ class Lost(NamedTuple):
     fencing_token: int
     state: int
     reason: str
+    cause: str = REPORTED
 
 
 class Ending(NamedTuple):
@@ -155,4 +157,7 @@ def what_became_of(
         return Lost(task_id, fencing_token, 0, "the task no longer exists")
     if task.token < fencing_token or (task.token == fencing_token and task.lease is not None):
         return None
-    return Lost(task_id, fencing_token, int(task.state), error_text(task))
+    # A task that was suspended or returned may still have the error of an earlier attempt.
+    is_earlier = not task.finished and task.last_attempt and task.last_attempt.returned is not None
+    cause = REPORTED if is_earlier else error_cause(task)
+    return Lost(task_id, fencing_token, int(task.state), error_text(task), cause)

@@ -48,6 +48,7 @@ class _Connection(asyncio.Protocol):
     loop goes out in one write."""
 
     def __init__(self, max_frame_bytes: int) -> None:
+        self.is_malformed = False  # it was closed because of what it received
         self._loop = asyncio.get_running_loop()
         self._reader = FrameReader(max_frame_bytes)
         self._transport: asyncio.Transport | None = None
@@ -83,6 +84,7 @@ class _Connection(asyncio.Protocol):
                     return
                 self.frame_received(payload)
         except FrameError as error:
+            self.is_malformed = True
             self.abort(f"malformed frame: {NO_TLS_HERE if looks_like_tls(data) else error}")
 
     def frame_received(self, payload: memoryview) -> None:

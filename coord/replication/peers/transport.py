@@ -497,7 +497,7 @@ class PeerTransport:
     def _incoming_ended(self, incoming: Incoming, reason: str) -> None:
         self._accepted.discard(incoming)
         if incoming.hello is None:
-            if self._running and reason.startswith("malformed"):
+            if self._running and incoming.is_malformed:
                 error = RefusedError(Refusal.BAD_HANDSHAKE, reason)
                 self._log.refused(None, incoming.remote, error, is_peer=False)
             return

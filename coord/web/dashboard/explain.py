@@ -5,7 +5,6 @@ next, and attaches to each link the actions that would unblock it."""
 
 from __future__ import annotations
 
-import ast
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
@@ -37,6 +36,7 @@ from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.tasks.parked import is_resolvable
 from coord.common.advice import command_line
+from coord.common.causes import NO_LEAD, Lead
 from coord.web.dashboard import formats
 from coord.web.dashboard.failures import failure_links, run_link
 from coord.web.dashboard.links import Input, Link, Remedy, sentence
@@ -48,8 +48,6 @@ MAX_RUNS: Final = 8
 
 _MAX_BRANCHES: Final = 3
 _MAX_UPSTREAM: Final = 4
-_QUOTED: Final = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
-_QUEUE_RESUMED: Final = "the queue is resumed"  # a limit may have the same name
 _RESUMABLE: Final = (WorkflowState.FAILED, WorkflowState.TIMED_OUT)
 _STARTED: Final = (NodeState.OPEN, NodeState.COMPENSATING)
 _OF_LIMITS: Final = {"limit": "slots", "budget": "budget", "rate": "rate"}
@@ -109,15 +107,6 @@ def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
     return Remedy("Send signal", f"{kind}/signal", {"id": run_id}, inputs)
 
 
-def _quoted_after(prefix: str, text: str) -> str:
-    """Return the name that the cluster quotes after `prefix`, or ""."""
-    found = re.search(f"{re.escape(prefix)} ({_QUOTED})", text)
-    try:
-        return str(ast.literal_eval(found[1])) if found else ""
-    except (SyntaxError, ValueError):
-        return ""
-
-
 def _joined(link: Link, causes: Sequence[Link]) -> list[Link]:
     return [link, *causes] if causes else [replace(link, root=True)]
 
@@ -129,7 +118,7 @@ class _Walk:
         self._client = visit.client
         self._url = visit.url
         self._path: list[str] = []
-        self._seen: set[str] = set()
+        self._seen: set[tuple[str, str]] = set()
 
     async def task(self, task: Task | str) -> list[Link]:
         task_id = task if isinstance(task, str) else task.task_id
@@ -146,7 +135,7 @@ class _Walk:
     async def with_held_descendant(self, run: AnyRun, links: list[Link]) -> list[Link]:
         """Add the descendant that holds up a run, if the chain has followed other branches."""
         held = None if run.finished else await find_held_descendant(self._client, run)
-        if held is None or f"Task {id_of(held.path[-1])}" in self._seen:
+        if held is None or ("task", id_of(held.path[-1])) in self._seen:
             return links
         waiting = [run_link(self._visit, one, "It is waiting.", "wait") for one in held.path[1:-1]]
         cause = await _Walk(self._visit).task(id_of(held.path[-1]))
@@ -165,12 +154,12 @@ class _Walk:
         link = Link(subject, "", self._url(kind, id=run_id), root=True)
         if subject in self._path:
             text, link = "It appears above: these wait for each other.", replace(link, tone="bad")
-        elif subject in self._seen:
+        elif (kind, run_id) in self._seen:
             text = "It is explained above."
         elif len(self._seen) >= MAX_RUNS:
             text, link = "Open it to follow the chain further.", replace(link, tone="idle")
         else:
-            self._seen.add(subject)
+            self._seen.add((kind, run_id))
             self._path.append(subject)
             try:
                 return await explain()
@@ -236,8 +225,7 @@ class _Walk:
             agents = [one.name for one in why.blocked_by if one.kind == "agent"][:_MAX_BRANCHES]
             return found + [link for one in agents for link in await self.task(one)]
         if "CHILD_BLOCKED" in why.reasons:
-            child = re.search(r"its child (t\d+) cannot start", why.summary)
-            return await self.task(child[1]) if child else []
+            return await self.task(why.lead.task_id) if why.lead.task_id else []
         if task.parked and [one.name for one in why.blocked_by] == ["journal"]:
             return []  # the task itself is the root cause
         if why.blocked_by:
@@ -296,9 +284,7 @@ class _Walk:
         why: TaskExplanation | None = None,
     ) -> list[Link]:
         found: list[Link] = []
-        distinct = {
-            (one.kind, one.name, one.unblocks_when == _QUEUE_RESUMED): one for one in blockers
-        }
+        distinct = {(one.kind, one.name, one.reason == "QUEUE_PAUSED"): one for one in blockers}
         for one in [*distinct.values()][:_MAX_BRANCHES]:
             if one.kind == "concurrency":
                 found += await self._key(one, why)
@@ -306,9 +292,9 @@ class _Walk:
                 found.append(await self._workers(queue, one))
             elif one.kind == "pause" and not one.name:
                 found.append(_on_hold())
-            elif one.unblocks_when == _QUEUE_RESUMED:
+            elif one.reason == "QUEUE_PAUSED":
                 found.append(self._paused_queue(queue))
-            elif one.unblocks_when == "never":
+            elif one.reason == "QUEUE_BEING_DELETED":
                 found.append(Link(f"Queue {queue}", "It is being deleted.", tone="bad", root=True))
             else:
                 found.append(await self._limit(one, task))
@@ -329,14 +315,16 @@ class _Walk:
 
     async def _workers(self, queue: str, blocker: Blocker) -> Link:
         when = blocker.unblocks_when
-        if when == f"a worker for queue {queue!a} connects":
+        if blocker.reason == "NO_WORKERS":
             return self._more_workers(queue)
         if blocker.kind == "order":
             return self._more_workers(queue, f"It starts when {when}. More workers speed that up:")
         link = replace(self._more_workers(queue, f"It can start when {when}."), command="")
-        if when != f"a worker for queue {queue!a} stops draining":
+        if (blocker.reason, blocker.name) != ("PLACEMENT", queue):
             return link
         workers = [one for one in await self._client.workers.list() if queue in one.queues]
+        if not all(one.draining for one in workers):
+            return link
         remedies = [
             Remedy(f"Undrain {one.name}", "worker/undrain", {"session": one.session_id})
             for one in workers[:_MAX_BRANCHES]
@@ -345,13 +333,7 @@ class _Walk:
 
     async def _key(self, blocker: Blocker, why: TaskExplanation | None) -> list[Link]:
         link = Link(f"Concurrency key {blocker.name}", f"It is free when {blocker.unblocks_when}.")
-        key = f"key {re.escape(ascii(blocker.name))}"
-        holder = re.search(
-            rf"{key} (?:is held by|allows \d+ tasks? at a time \(running:) (t\d+)"
-            rf"|(t\d+) holds the concurrency {key}",
-            why.summary if why else "",
-        )
-        return _joined(link, await self.task(holder[1] or holder[2]) if holder else [])
+        return _joined(link, await self.task(why.lead.task_id) if why and why.lead.task_id else [])
 
     async def _limit(self, blocker: Blocker, task: Task | None) -> Link:
         name = blocker.name
@@ -411,12 +393,12 @@ class _Walk:
             resume = Remedy("Resume workflow", "workflow/resume", {"id": run_id})
             return [replace(link, remedies=[resume], root=True)]
         if workflow.queued:
-            holder = _quoted_after("is held by workflow", text)
+            holder = why.lead.workflow_id
             return _joined(
                 replace(link, tone="wait"), await self.workflow(holder) if holder else []
             )
         if why.state in _RESUMABLE:
-            if resumable := "Resume it with" in text:
+            if resumable := why.lead.remedy == "REDRIVE":
                 redrive = Remedy("Retry workflow", "workflow/redrive", {"id": run_id})
                 text = text.rpartition(" Resume it with")[0]
                 link = replace(link, text=f"It {text}", remedies=[redrive])
@@ -424,12 +406,12 @@ class _Walk:
             links = [self._failed(run_id, one, resumable) for one in failed[:_MAX_BRANCHES]]
             return _joined(link, await self._with_failure(workflow, links))
         if node:
-            return await self._upstream(run_id, nodes, reasons, node)
+            return await self._upstream(run_id, nodes, reasons, why.node_leads, node)
         started = [one for one in nodes.values() if one.state in _STARTED]
         started.sort(key=lambda one: one.name not in reasons)  # those that wait come first
         causes: list[Link] = []
         for one in started[:_MAX_BRANCHES]:
-            causes += await self._node(run_id, one, reasons.get(one.name))
+            causes += await self._node(run_id, one, reasons.get(one.name), why.node_leads)
         if any(one.asks for one in started):
             causes = await self._with_failure(workflow, causes)
         return _joined(link, causes)
@@ -454,6 +436,7 @@ class _Walk:
         run_id: str,
         nodes: Mapping[str, WorkflowNode],
         reasons: dict[str, NodeReason],
+        leads: Mapping[str, Lead],
         name: str,
     ) -> list[Link]:
         """Follow the dependencies of a node to one that has started."""
@@ -462,7 +445,7 @@ class _Walk:
             text = sentence(f"{why.reason}: {formats.gist(', '.join(why.waits_for))}")
             links.append(self._node_link(run_id, name, text))
             name = next((one for one in why.waits_for if one in reasons), why.waits_for[0])
-        cause = await self._node(run_id, nodes[name], why) if name in nodes else []
+        cause = await self._node(run_id, nodes[name], why, leads) if name in nodes else []
         return [*links[:_MAX_UPSTREAM], *cause]
 
     def _node_link(self, run_id: str, name: str, text: str, tone: str = "wait") -> Link:
@@ -474,8 +457,10 @@ class _Walk:
         link = self._node_link(run_id, node.name, text, "bad")
         return replace(link, remedies=[retry] if resumable else [], root=True)
 
-    async def _node(self, run_id: str, node: WorkflowNode, why: NodeReason | None) -> list[Link]:
-        reason = why.reason if why else ""
+    async def _node(
+        self, run_id: str, node: WorkflowNode, why: NodeReason | None, leads: Mapping[str, Lead]
+    ) -> list[Link]:
+        reason, lead = (why.reason, leads.get(node.name, NO_LEAD)) if why else ("", NO_LEAD)
         link = self._node_link(run_id, node.name, sentence(reason or "it has not started"))
         own = {"id": run_id, "node": node.name}
         if node.asks:
@@ -490,14 +475,14 @@ class _Walk:
             decide = Remedy("Review", href=self._url("approval", workflow=run_id, node=node.name))
             text = sentence(reason.rpartition("; decide with ")[0] or "it needs an approval")
             return [replace(link, text=text, remedies=[decide], root=True)]
-        if node.kind == "wait" and (signal := _quoted_after("waiting for the signal", reason)):
-            return [replace(link, remedies=[signal_remedy("workflow", run_id, signal)], root=True)]
-        if task := re.match(r"Task (t\d+): ", reason):
-            text = f"{_progress(node)}It is waiting for task {task[1]}."
-            return [replace(link, text=text), *await self.task(task[1])]
-        if reason.startswith("it is waiting for"):
-            child = _quoted_after("for workflow", reason) or _quoted_after("including", reason)
-            return _joined(link, await self.workflow(child) if child else [])
+        if lead.signal:
+            send = signal_remedy("workflow", run_id, lead.signal)
+            return [replace(link, remedies=[send], root=True)]
+        if lead.task_id:
+            text = f"{_progress(node)}It is waiting for task {lead.task_id}."
+            return [replace(link, text=text), *await self.task(lead.task_id)]
+        if lead.workflow_id:
+            return _joined(link, await self.workflow(lead.workflow_id))
         if not reason and node.state in _STARTED:
             link = replace(link, text=f"{_progress(node)}It is running.", tone="run")
         return [replace(link, root=True)]

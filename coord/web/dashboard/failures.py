@@ -3,7 +3,6 @@ recovers the run."""
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from typing import Final
 
@@ -17,7 +16,6 @@ from coord.web.dashboard import formats
 from coord.web.dashboard.links import LATEST_LABEL, Link, Remedy, retry_latest_remedy, retry_remedy
 from coord.web.dashboard.visit import Visit
 
-_LATEST_COMMAND: Final = re.compile(r"coord task retry (t\d+)(?: --from (\d+))? --latest")
 _MAX_DISCARDS_SHOWN: Final = 5
 _STEPS_BEFORE: Final = 50  # on the page of a long run, which has 100
 
@@ -36,12 +34,12 @@ def recovery(visit: Visit, failure: Failure) -> Remedy | None:
 
 def latest_remedy(visit: Visit, failure: Failure) -> Remedy | None:
     """Return the button for the first command that gives a pinned run the deployed code."""
-    found = _LATEST_COMMAND.fullmatch(failure.fix_commands[0]) if failure.fix_commands else None
-    if found is None:
+    if not failure.moved:
         return None
-    if entry := found[2]:  # it discards entries, which needs a review
-        return Remedy(f"{LATEST_LABEL}…", href=visit.url("retry", id=found[1], entry=entry))
-    return retry_latest_remedy(found[1])
+    if failure.is_final and failure.outcome:  # it discards entries, which needs a review
+        href = visit.url("retry", id=failure.moved, entry=failure.outcome.number)
+        return Remedy(f"{LATEST_LABEL}…", href=href)
+    return retry_latest_remedy(failure.moved)
 
 
 def failure_links(visit: Visit, failure: Failure, first: Link | None = None) -> list[Link]:

@@ -22,6 +22,7 @@ from starlette.routing import Route
 
 from coord.client import CallerIdentity, CoordError, UnauthenticatedError
 from coord.common.ratelimit import LogLimiter
+from coord.common.released_messages import is_unknown_user
 from coord.web.clients import MAX_TOKEN_CHARS
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies
@@ -34,7 +35,6 @@ from coord.web.oidc import Attempt, IdToken, Provider, UsedCodeError, clock_reme
 _CALLBACK: Final = "login/callback"
 _MAX_TARGET_BYTES: Final = 1_200  # providers limit the length of `state`
 _MAX_SESSION_S: Final = 12 * 3_600  # as for a password
-_UNKNOWN_USER: Final = "does not exist or is disabled"  # nodes have no separate reason for this
 
 _log = structlog.get_logger("coord.web")
 
@@ -153,7 +153,7 @@ async def _exchange(visit: Visit, id_token: IdToken) -> tuple[str, CallerIdentit
             ttl_s = min(max(claims["exp"] - claims["iat"], 1), _MAX_SESSION_S)
             token = await client.auth.create_token(ttl_ms=int(ttl_s * 1000), note="dashboard login")
     except UnauthenticatedError as error:
-        if _UNKNOWN_USER in error.message:
+        if is_unknown_user(error.message):
             raise _NoAccessError(f"{error.message}. User names are case-sensitive") from None
         present = sorted(name for name, value in claims.items() if value is not None)
         remedy = clock_remedy(error.message) or (

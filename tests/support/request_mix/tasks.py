@@ -1,9 +1,10 @@
 """Recipes for tasks: their attempts, journals, children, locks, limits and releases."""
 
+from coord.common.released_messages import CHANGED, STAYS, UNUSABLE
 from coord.core.journal.resolving import _PARKED_KEY
-from coord.core.tasks.parking import CHANGED_REASON, parked_reason
+from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.records import serial_of
-from coord.core.tasks.releases import PINS_LABEL, RELEASE_LABEL, STAYS_REASON, UNUSABLE_REASON
+from coord.core.tasks.releases import PINS_LABEL, RELEASE_LABEL
 from coord.core.tasks.states import CANCELLED, DEAD
 from tests.support.request_mix.draws import RELEASES, TYPES, recipe
 
@@ -124,8 +125,8 @@ def release_tasks(d):
     how = d.one(
         {"delay_ms": d.one(0, d.ms())},
         {"restart": {"state": d.value()}},
-        {"reason": d.one(STAYS_REASON, UNUSABLE_REASON)},
-        {"reason": d.one(CHANGED_REASON, CHANGED_REASON, "payload"), "rejected_by": d.word()},
+        {"reason": d.one(STAYS, UNUSABLE)},
+        {"reason": d.one(CHANGED, CHANGED, "payload"), "rejected_by": d.word()},
     )
     return {"items": [d.lease(noted + agents) | how]}
 

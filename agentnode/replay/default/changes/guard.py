@@ -15,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
+from agentnode.base.outcome import Unhandled, bounded
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
 from agentnode.replay.default.changes import parking
@@ -556,8 +557,8 @@ class Guard:
         calls = [one for one in self._skipping if id(one.skipped) in loops]
         return parking.replaced_steps(calls, skipped)
 
-    async def finish(self, has_result: bool) -> str:
-        """Return why the run is parked, `REPLAYS_AGAIN`, or "". A result is a commitment too."""
+    async def finish(self, has_result: bool) -> Unhandled | None:
+        """Return how a run ends that parks or replays again. A result is a commitment too."""
         if self.change is None and has_result:
             if found := self._verifier.skipped(self._last_binding(), lambda _: True):
                 self.change = self._replaced_steps(found)
@@ -565,17 +566,17 @@ class Guard:
                 self.change = parking.unreached(None, found)
             self.change = self.change or self._overtaken() or self.rounds.doubt
         if self.change is None:
-            return ""
+            return None
         run = self._run
         if self.change.per_round:
             with contextlib.suppress(Exception):  # without the note, it would only stop here again
                 await self._write(self._next_path_key(), {"per_round": self.change.per_round})
-                return REPLAYS_AGAIN
-        note = parking.note_of(self.change, self.past, run.history, self._marker.source)
+                return Unhandled(REPLAYS_AGAIN, delay_ms=1)
+        note = parking.note_of(self.change, self.past, run, self._marker.source)
         if self.past.parked is None or json.loads(self.past.parked.outcome) != note:
             with contextlib.suppress(Exception):  # the run is parked even if its journal is full
                 await self._write(f"{PARKED_KEY}{run.held.claim.fencing_token}", note)
-        return self.change.reason
+        return Unhandled(bounded(self.change.reason), cause=self.change.cause)
 
     async def _park(self, visit: Visit, change: Change) -> None:
         self._run.check()

@@ -14,12 +14,16 @@ from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import WAITS, Fact, is_commitment
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
+from agentnode.replay.execution.rules import cause_fields
+from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.arguments import changed_argument
 from agentnode.replay.journal.call import APPROVAL, Kind
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import marks_in
 from agentnode.replay.journal.slots import Address, Note
-from coord.client.journal_types import LOCK_SIGNAL, SKIPPED_DECISION
+from coord.client.journal_types import LOCK_SIGNAL
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import SKIPPED_DECISION
 
 # The calls that follow up on a child, a request or a message, none of which a rerun undoes.
 _FOLLOW_UP: Final = re.compile(
@@ -47,6 +51,8 @@ class Change(NamedTuple):
     allows: Visit | None = None  # --keep lets the calls from its line run
     skips: Sequence[Fact] = ()  # --keep lets the run end without these actions
     per_round: Sequence[str] = ()  # the run replays again instead of parking: see `Rounds`
+    cause: ReturnCause = ReturnCause.CHANGED_CODE
+    differs_from: int = 0  # see `RunChange`
 
 
 def changed_call(visit: Visit, first: Fact, counterparts: Sequence[Fact], how: str) -> Change:
@@ -66,6 +72,7 @@ def other_arguments(visit: Visit, first: Fact, counterparts: Sequence[Fact]) -> 
     """Describe a call that may not run, because it would repeat a recorded one."""
     fact, own = (*counterparts, first)[0], marks_in(visit.slot.address.hints.marks)
     how = "has other content" if visit.function.startswith(APPROVAL) else "has other arguments"
+    name = ""
     if fact.has_key or visit.call.named:
         how = "has another key"
     elif fact.slot.address.identity == visit.slot.address.identity:
@@ -73,6 +80,8 @@ def other_arguments(visit: Visit, first: Fact, counterparts: Sequence[Fact]) -> 
     elif name := changed_argument(visit.call, fact.marks.arguments):
         how = f"has another value for its argument {name!r}"
     change = changed_call(visit, first, counterparts, how)
+    if name:
+        change = change._replace(differs_from=(fact if len(counterparts) == 1 else first).position)
     if fact.is_edited or fact.has_key:
         return change
     cost = " Running it would pay again." if fact.is_paid else ""
@@ -116,7 +125,8 @@ def unreached(
         replaced = next((one for one in facts if one.role is Role.DECISION), None)
     elif replaced is None:
         how = f"{gone[0]} was skipped" if gone else f"comes before {first}"
-        return Change(f"{visit} is new, and {how}. --keep lets the new call run", first, [], visit)
+        reason = f"{visit} is new, and {how}. --keep lets the new call run"
+        return Change(reason, first, [], visit, cause=ReturnCause.NEW_CALL)
     start = "the handler ends, but" if visit is None else f"{visit} is new, and"
     reason = f"{start} {replaced or first} was skipped"
     if visit is None and replaced is None:
@@ -124,7 +134,9 @@ def unreached(
     assert replaced is not None
     if visit is None or replaced.role is Role.DECISION:
         rejected = ", although it was not approved" if replaced.is_granted is False else ""
-        return Change(f"{reason}{rejected}. {_NO_KEEP}", first, [])
+        return Change(
+            f"{reason}{rejected}. {_NO_KEEP}", first, [], cause=ReturnCause.SKIPPED_DECISION
+        )
     if not replaced.has_outcome:
         return Change(f"{reason}, {_UNKNOWN}", first, [])
     return Change(reason, first, [(visit, replaced)])
@@ -149,7 +161,7 @@ def stale_round(visit: Visit, fact: Fact) -> Change:
     return Change(reason, fact, [], visit)
 
 
-def note_of(change: Change, past: Past, history: History, source: str) -> dict[str, Any]:
+def note_of(change: Change, past: Past, run: Run, source: str) -> dict[str, Any]:
     """Return the content of the note."""
     pairs = [(visit, fact) for visit, fact in change.calls if fact is not None]
     paired = {fact for _, fact in pairs}
@@ -157,9 +169,10 @@ def note_of(change: Change, past: Past, history: History, source: str) -> dict[s
     later = past.open_facts(first.marks.scope, past.horizon) if first else ()
     return {
         "reason": change.reason,
+        **cause_fields(run.held.claim.feature_level, change.cause, change.differs_from),
         "pairs": [{"call": str(visit), "recorded": fact.position} for visit, fact in pairs],
         "later": [fact.position for fact in later if fact not in paired],
-        **(_rerun(first, past, history) if first else _NO_RERUN),
+        **(_rerun(first, past, run.history) if first else _NO_RERUN),
         # The rest is for the replay after --keep.
         "source": source,
         "code": past.code,

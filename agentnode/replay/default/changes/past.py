@@ -42,9 +42,9 @@ from agentnode.replay.journal.marks import (
 )
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
+from coord.common import released_messages
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
-_SUSPENDED: Final = "the handler has waited"  # the reason in a handover
 _FORK_LABEL: Final = "forked_from"
 
 
@@ -262,7 +262,7 @@ class Past:
         elif left.wait_key and found is None and not left.wait_deadline_ms:  # a sleep has one
             self.pending.add(f"{Kind.WAIT} {shortened(left.wait_key)}")
         elif (
-            left.reason == _SUSPENDED
+            released_messages.has_waited(left.reason)
             and not (left.wait_key or self.pending)
             and self._has_unnamed_wait()
         ):

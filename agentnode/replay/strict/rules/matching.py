@@ -273,9 +273,8 @@ class StrictRules(Rules):
             self._run.order.when_quiet(functools.partial(self.failures.fire_timeouts, visit))
             await self.gate.wait(visit)
             raise self._run.left_behind()
-        if visit.call.kind is Kind.EFFECT and (reason := self._objection_to(visit)):
-            entry = self.failures.effect_keys.correctable_entry(visit.call)
-            self.parking.note_change(reason, entry)
+        if visit.call.kind is Kind.EFFECT and (change := self._objection_to(visit)):
+            self.parking.note(change, self.failures.effect_keys.correctable_entry(visit.call))
         if self.parking.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
             await self._run.park(visit.origin)
         if visit.unstable and visit.record is None:
@@ -293,9 +292,9 @@ class StrictRules(Rules):
                     raise
                 visit.slot.absorbs = max(0, visit.slot.absorbs - 1)
 
-    def _objection_to(self, visit: Visit) -> str:
-        reason = "" if visit.record else self.failures.effect_keys.objection(visit.call)
-        return "" if self.parking.is_kept(reason) else reason
+    def _objection_to(self, visit: Visit) -> Change | None:
+        change = None if visit.record else self.failures.effect_keys.objection(visit.call)
+        return None if change is None or self.parking.is_kept(change.reason) else change
 
     def items_before(self, call: Call, slot: Slot, *, is_command: bool) -> list[JournalWrite]:
         items, outer = [], self._visits[slot].origin.scope

@@ -23,8 +23,8 @@ from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import Past, Remark, Stored, is_follow_up
 from agentnode.replay.strict.revoking import Revocations
 from coord.client.journal_types import PARKED_KEY
-from coord.common.lost_locks import LOST_LOCK
-from coord.common.remedies import HANDLER_RAISES
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import HANDLER_RAISES
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
 _STALL: Final = (
@@ -64,10 +64,19 @@ class StrictParking(Parking):
     def was_parked(self, reason: str) -> bool:
         return (self.gate.past.parked or {}).get("reason") == reason
 
-    def note_change(self, reason: str, entry: JournalEntry | None = None) -> None:
+    def note_change(
+        self,
+        reason: str,
+        entry: JournalEntry | None = None,
+        cause: ReturnCause = ReturnCause.CHANGED_CODE,
+    ) -> None:
+        self.note(Change(reason, cause=cause), entry)
+
+    def note(self, change: Change, entry: JournalEntry | None) -> None:
+        """Do the same for a change that is already described."""
         records = (one for scope in self.gate.past.records.values() for one in scope)
         first = next((one for one in records if entry and one.number == entry.number), None)
-        self.change = self.change or Change(reason, first)
+        self.change = self.change or change._replace(first=first)
 
     def differs(self, difference: Difference) -> None:
         self.halt(reasons.change_of(self._run, difference, is_retry=self.is_retry))
@@ -119,11 +128,15 @@ class StrictParking(Parking):
                 assert isinstance(record, Stored)
                 raised = outcome.error.partition("\n")[0][:300]
                 reason = f"{HANDLER_RAISES} {raised}, but the run had continued to {record}"
-                self.change = Change(f"{reason}. Roll back, or fix the code", record)
+                self.change = Change(
+                    f"{reason}. Roll back, or fix the code",
+                    record,
+                    cause=ReturnCause.HANDLER_RAISES,
+                )
                 return
 
     def note_of(self) -> dict[str, Any] | None:
-        return self.change and reasons.note_of(self.change, self.gate.past, self._run.source)
+        return self.change and reasons.note_of(self.change, self.gate.past, self._run)
 
     def _revocation(self) -> list[object] | None:
         """A replayed failure would hide a difference inside its step, and cannot take back the
@@ -150,24 +163,24 @@ class StrictParking(Parking):
         if lost is None:
             return
         reason, request = lost
-        if change.skips_decision:
+        if change.cause is ReturnCause.SKIPPED_DECISION:
             reason += _ALSO_SKIPS.format(change.first)
         self.change = None
-        self.note_change(reason, request)
+        self.note_change(reason, request, ReturnCause.LOST_LOCK)
 
     async def verdict(self, outcome: Outcome) -> Unhandled | None:
         if (trial := self._revocation()) is not None:
             await self._write(self.gate.remark(Remark.REVOKED, trial))
             return Unhandled("the retry does not reach the run's records", delay_ms=1)
         self._prefer_lost_lock()
-        if (note := self.note_of()) is not None:
+        if (change := self.change) and (note := self.note_of()):
             key = f"{PARKED_KEY}{self._run.held.claim.fencing_token}"
             claim = self._run.held.claim  # with a usable release, the run does not park yet
-            is_final = claim.is_behind and note["reason"].startswith(LOST_LOCK)
+            is_final = claim.is_behind and change.cause is ReturnCause.LOST_LOCK
             is_final = is_final or claim.release_problem or not claim.release
             if note != self.gate.past.parked and is_final:
                 await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
-            return Unhandled(bounded(note["reason"]), changed=True)
+            return Unhandled(bounded(change.reason), cause=change.cause)
         if (record := self._stalled) is None:
             return None
         count = self.gate.past.stalls[record.id] + 1

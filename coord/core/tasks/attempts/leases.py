@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.causes import ReturnCause
 from coord.common.records import NamedTuple
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
@@ -31,6 +32,7 @@ from coord.core.tasks.flows import Halt
 from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import end, forget
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
+from coord.core.tasks.parking import note_return
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import TASK_TIMER, Lease, Task, serial_of
 from coord.core.tasks.retention import extend_task
@@ -223,7 +225,7 @@ def take_back(ctx: Context, tables: TaskTables, serial: int, reason: str) -> Non
     assert task.lease is not None
     task.attempt -= 1
     task.lease.result = Result.RETURNED
-    task.given_back = (task.lease.worker, reason, ctx.wall_ms)
+    note_return(ctx, task, reason, ReturnCause.OTHER)
     requeue(ctx, tables, tables.queues.edit(task.queue), task, 0)
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, task.token)
 

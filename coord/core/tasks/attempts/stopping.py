@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from coord.common.lost_locks import STILL_RUNNING
+from coord.common.released_messages import running_work
 from coord.core.base.context import Context
 from coord.core.base.levels import STOPPING_LEVEL
 from coord.core.locks.blocks import Stopping
@@ -131,9 +131,9 @@ def _move_retry(ctx: Context, tables: TaskTables, serial: int, ready_at_ms: int)
 
 def note_error(tables: TaskTables, serial: int, error: str) -> None:
     """Keep a worker's report that it still waits for work of a task, or has given up."""
-    if error.startswith(STILL_RUNNING):
+    if (work := running_work(error)) is not None:
         if serial in (rows := tables.locks.blocks.stopping):
-            rows.edit(serial).work = error.removeprefix(STILL_RUNNING)[:_MAX_WORK_CHARS]
+            rows.edit(serial).work = work[:_MAX_WORK_CHARS]
     elif error and serial in tables.tasks:
         task, error = tables.tasks.edit(serial), error[:_MAX_ERROR_CHARS]
         grow_task(tables, task, len(error) - len(task.stop_error))

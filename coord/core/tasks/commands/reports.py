@@ -4,7 +4,7 @@ The items of a batch are independent: each is checked and applied before the nex
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import field, replace
 from enum import IntEnum
 from functools import partial
 from typing import Final
@@ -25,6 +25,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.levels import (
     ATTEMPT_PAUSE_LEVEL,
+    CAUSES_LEVEL,
     HEDGE_WINNER_LEVEL,
     LIFECYCLE_LEVEL,
     MAILBOXES_LEVEL,
@@ -61,6 +62,7 @@ from coord.core.tasks.flows import MAP_ITEM_US, CheckCommit, Commit, NodeRow
 from coord.core.tasks.lifecycle.ending import end, lose_hedge, win_hedge
 from coord.core.tasks.lifecycle.hedges import hedged_callers, winner_over
 from coord.core.tasks.mail import Restart
+from coord.core.tasks.parking import note_return, return_cause
 from coord.core.tasks.pinning import undo_pin
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import COMPLETED
@@ -392,6 +394,7 @@ class ReleaseItem:
     reason: str = ""
     rejected_by: str = ""  # see `coord.core.tasks.versioning`; from level 8 on
     restart: Restart | None = None  # from level 8 on
+    cause: str = field(default="", hash=False)  # from level 14 on
 
 
 @dataclass(slots=True)
@@ -430,13 +433,13 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
     task.attempt -= 1
     lease.result = Result.RETURNED
     if item.reason and ctx.level >= WORKER_REPORTS_LEVEL:
-        task.given_back = (lease.worker, item.reason[:_MAX_REASON], ctx.wall_ms)
+        note_return(ctx, task, item.reason[:_MAX_REASON], item.cause, parks=bool(item.rejected_by))
     delay_ms = item.delay_ms
     if item.rejected_by or not (item.reason or task.last_attempt):
         undo_pin(ctx, tables, task, lease)
     if item.rejected_by:
         delay_ms = max(delay_ms, reject(ctx, tables, task, lease, item.rejected_by))
-    elif not tables.releases.note_return(ctx.level, task, item.reason):
+    elif not tables.releases.note_return(ctx.level, task, return_cause(task)):
         clear_rejections(ctx, tables, task)
     requeue(ctx, tables, tables.queues.edit(task.queue), task, delay_ms)
     return _done(task)
@@ -454,6 +457,11 @@ def _release_cost(state: State, namespace: str, command: ReleaseTasks) -> int:
 def _without_restarts(command: ReleaseTasks) -> None:
     for item in command.items:
         item.restart = None
+
+
+def _without_causes(command: ReleaseTasks) -> None:
+    for item in command.items:
+        item.cause = ""
 
 
 def _without_labels(command: ReleaseTasks) -> None:
@@ -474,6 +482,7 @@ RELEASE: Final = CommandSpec(
         *legacy.RELEASE_TRIMS,
         Trim(MAILBOXES_LEVEL, _without_restarts),
         Trim(LIFECYCLE_LEVEL, _without_labels),
+        Trim(CAUSES_LEVEL, _without_causes, optional=True),
     ),
 )
 

@@ -13,12 +13,6 @@ from coord.core.workflows.definitions.model import Child, MapList
 from coord.core.workflows.state.records import NO_LOSS, UNDONE, Loss, NodeState, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
-DELETED: Final = "deleted with its queue"
-"""Part of every error with which the server refuses a task a lost result."""
-
-ITEM_DELETED: Final = f"its item was {DELETED}"
-"""The same, for the item of a map. The state machine looks for both, so they must not change."""
-
 LIST_DELETED: Final = " (deleted with its queue)"
 """Follows the name of the list in the stored reason of a map that has lost it."""
 

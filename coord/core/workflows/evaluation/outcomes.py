@@ -7,6 +7,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
+from coord.common.released_messages import lost_input
 from coord.core.base.context import Context
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.journal.state import EntryState
@@ -15,7 +16,7 @@ from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import COMPLETED, TaskState
 from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts_of_loop
 from coord.core.workflows.data.lost_inputs import check_task_input
-from coord.core.workflows.data.lost_results import DELETED, ITEM_DELETED, lost_list
+from coord.core.workflows.data.lost_results import lost_list
 from coord.core.workflows.definitions.model import Loop
 from coord.core.workflows.errors import reason_of
 from coord.core.workflows.evaluation.map_lists import deletion_of
@@ -174,9 +175,10 @@ def _fail_if_input_was_deleted(
     """Neither a map's tolerance nor an operator's retry makes up for an input that is gone."""
     assert task.flow is not None
     _, place, unit = task.flow
-    if node.goal or DELETED not in task.last_error:
+    is_deleted, is_item = lost_input(task.last_error)  # only a hint: the state decides below
+    if node.goal or not is_deleted:
         return
-    if ITEM_DELETED in task.last_error and (source := lost_list(tables, workflow, place, unit)):
+    if is_item and (source := lost_list(tables, workflow, place, unit)):
         decide(tables, workflow, place, node, NodeState.FAILED, deletion_of(source))
     elif ctx.level >= READERS_FAIL_LEVEL and (refused := check_task_input(tables, task)):
         decide(tables, workflow, place, node, NodeState.FAILED, reason_of(refused))

@@ -160,6 +160,13 @@ def begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
         tables.jobs.append(Job(JobKind.RESUME, workflow.serial))
 
 
+def key_holder(tables: FlowTables, workflow: Workflow) -> str:
+    """Return the ID of the workflow whose concurrency key a queued workflow waits for, or ""."""
+    if not is_queued(workflow):
+        return ""
+    return tables.workflows[line_of(tables, workflow).oldest_holder()].name[1]
+
+
 def turn_text(tables: FlowTables, workflow: Workflow) -> str:
     """Return why a workflow waits for its key, or that it blocks the key; otherwise nothing."""
     if workflow.turn is None or not (is_queued(workflow) or blocks_key(workflow)):

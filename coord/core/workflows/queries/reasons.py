@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.common.released_messages import DELETED
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.workflows.data.lost_results import (
-    DELETED,
     FORK_REPEATS,
     LIST_DELETED,
     are_tasks_deleted,

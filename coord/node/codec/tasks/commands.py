@@ -220,6 +220,7 @@ def _release(m: task_pb2.ReleaseRequest) -> ReleaseTasks:
                 item.reason,
                 item.rejected_by,
                 _restart(item.restart) if item.HasField("restart") else None,
+                item.cause,
             )
             for item in m.items
         ]

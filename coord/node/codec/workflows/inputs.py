@@ -10,6 +10,7 @@ import json
 from typing import Final
 
 from coord.common.pointers import MARK, TOO_LARGE_TO_SHOW, pick_of
+from coord.common.released_messages import ITEM_DELETED
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import Read
 from coord.core.state import State
@@ -18,7 +19,7 @@ from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
 from coord.core.workflows.data.lost_inputs import check_task_input
-from coord.core.workflows.data.lost_results import FORK_REPEATS, ITEM_DELETED, is_lost, lost_list
+from coord.core.workflows.data.lost_results import FORK_REPEATS, is_lost, lost_list
 from coord.core.workflows.data.results import items_wanted, without_result
 from coord.core.workflows.definitions.model import ArgumentKind
 from coord.core.workflows.errors import reason_of

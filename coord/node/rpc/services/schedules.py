@@ -142,6 +142,7 @@ class ScheduleService:
             state=status.state,
             explanation=status.explanation,
             paused=schedule.pause is not None,
+            retired_by=schedule.retired_by,
             author="" if schedule.author is None else schedule.author.user,
             next_unix_ms=times,
             started=schedule.started,

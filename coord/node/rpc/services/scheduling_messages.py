@@ -65,7 +65,11 @@ def blockers(found: Iterable[Blocker]) -> list[pb.Blocker]:
     """Encode what holds ready tasks."""
     return [
         pb.Blocker(
-            kind=one.kind, name=one.name, since_ms=one.since_ms, unblocks_when=one.unblocks_when
+            kind=one.kind,
+            name=one.name,
+            since_ms=one.since_ms,
+            unblocks_when=one.unblocks_when,
+            reason=one.reason,
         )
         for one in found
     ]

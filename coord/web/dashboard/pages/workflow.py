@@ -132,7 +132,7 @@ async def _explained(
         return [], set()
     why = await visit.client.workflows.explain(workflow.workflow_id)
     name = node.name if node and node.state.may_run else ""
-    idle = {one.node for one in why.nodes if one.reason.startswith("Task ")}
+    idle = {node for node, lead in why.node_leads.items() if lead.task_id}
     return await explain.workflow_chain(visit, workflow, name, why), idle
 
 

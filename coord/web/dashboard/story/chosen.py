@@ -135,6 +135,6 @@ async def _add_decision(visit: Visit, chosen: Chosen) -> None:
     if answer and isinstance(fields := parsed(answer.outcome), dict):
         text = verdict_of(answer.outcome) + (f": {why}" if (why := fields.get("reason")) else "")
         chosen.notice = text[0].upper() + text[1:], "ok" if fields.get("approved") else "bad"
-    elif step.note == "needs approval":
+    elif step.needs_approval:
         request_id = step.entry.signal.split(":")[1]
         chosen.review_url = visit.url("review", task=task.id, request=request_id)

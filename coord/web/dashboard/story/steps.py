@@ -61,6 +61,7 @@ class Step:
     answer: int = 0  # the number of the entry with an approval's decision
     calls: Sequence[ModelCall] = ()
     has_changed_files: bool = False
+    needs_approval: bool = False
     detail: str = ""  # the line of a command
 
     @property

@@ -165,6 +165,7 @@ class TreeReader:
             for step in undecided:
                 if step.entry.number in pending:
                     step.note, step.span = "needs approval", step.span._replace(to_ms=now_ms)
+                    step.needs_approval = True
 
     async def _find_children(self, branch: Branch, task: TaskRecord) -> None:
         """Prefer unfinished children, and then those that the shown steps have waited for."""

@@ -7,8 +7,9 @@ import pytest
 from agentnode import Agent, Context, Retry, days
 from agentnode.releases.turns import MAX_PROCESSES
 from coord.client import InvalidArgumentError, TaskSpec
-from coord.client.deployment_types import RELEASE_LABEL, STAYS_REASON
+from coord.client.deployment_types import RELEASE_LABEL
 from coord.client.diagnosis.releases import PREFIX
+from coord.common.released_messages import STAYS
 from tests.support.offline import checked, verdicts
 from tests.support.pages import Shell
 from tests.support.releases import KEY, Site, release_of
@@ -403,7 +404,7 @@ async def test_a_worker_without_the_option_parks_a_run_only_until_one_with_it_co
 async def test_a_holder_cannot_send_a_task_without_a_release_behind(site):
     await site.client.tasks.submit_many([TaskSpec("default", b"", type="reply")])
     [claim] = await site.client.tasks.claim(["default"])
-    await site.client.tasks.release(claim, reason=STAYS_REASON)
+    await site.client.tasks.release(claim, reason=STAYS)
     await site.deploy(shop("brief"))
     assert await site.go(claim.task_id) == "sent brief"
 

@@ -7,8 +7,7 @@ import pytest
 from agentnode import Agent, Context, Retry, hours
 from coord.cli.exits import CommandError
 from coord.client.diagnosis.locks import lost_lock_notice
-from coord.client.journal_types import CHANGED_REASON, SKIPPED_DECISION
-from coord.common.lost_locks import LOST_LOCK
+from coord.common.released_messages import CHANGED, LOST_LOCK, SKIPPED_DECISION
 from tests.support.pages import Shell
 
 ledger: list[str] = []
@@ -176,8 +175,8 @@ async def test_tables_show_a_lost_lock_as_parked_and_not_as_changed_code(site):
     for command in "list", "parked", f"get {task}":
         said = await site.do(command)
         assert LOST_LOCK in said
-        assert CHANGED_REASON not in said
-        assert CHANGED_REASON + LOST_LOCK in await site.do(f"{command} -o json")
+        assert CHANGED not in said
+        assert CHANGED + LOST_LOCK in await site.do(f"{command} -o json")
     assert (await site.do("list --state ready")).splitlines()[1].split()[3] == "parked"
     assert '"state": "ready"' in await site.do("list -o json")
 

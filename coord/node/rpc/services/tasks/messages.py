@@ -59,6 +59,8 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         paused_by=info.paused_by,
         merged_into=info.merged_into,
         parked=info.parked,
+        return_cause=info.return_cause,
+        error_cause=info.error_cause,
         release=info.release,
     )
     show_gang(serial_of(info.task_id), info.spec.needs, shown)

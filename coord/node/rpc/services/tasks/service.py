@@ -230,7 +230,11 @@ class TaskService:
         found = checked(
             explain_task(state, request.task_id, now_ms, call.namespace, caller, causes)
         )
-        shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by)}
+        shown = {
+            **found._asdict(),
+            "blocked_by": blockers(found.blocked_by),
+            "lead": found.lead._asdict(),
+        }
         del shown["relatives"]
         response = pb.ExplainTaskResponse(**shown)
         show_relatives(found.relatives, response)

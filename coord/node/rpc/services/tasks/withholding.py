@@ -23,6 +23,8 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final
 
+from coord.common.causes import ReturnCause
+from coord.common.released_messages import FOREIGN
 from coord.common.request_defaults import PLAIN_DIALECT
 from coord.core.attachments.queries import needs_pointers
 from coord.core.base.levels import DIALECTS_LEVEL, STABLE_PATHS_LEVEL, STRICT_LEVEL
@@ -31,7 +33,6 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import WORKER_KIND
 from coord.core.state import State
 from coord.core.tasks.commands.claim import HandedOut
-from coord.core.tasks.parking import FOREIGN_REASON
 from coord.core.tasks.records import Task, serial_of
 from coord.node.runtime import errors
 from coord.pb import task_pb2 as pb
@@ -105,7 +106,11 @@ class Withholding:
             reason = _foreign_reason(state, task, dialect, readable)
             if reason and parks:
                 found[task_id] = pb.ReleaseItem(
-                    task_id=task_id, fencing_token=token, reason=reason, rejected_by="dialect"
+                    task_id=task_id,
+                    fencing_token=token,
+                    reason=reason,
+                    rejected_by="dialect",
+                    cause=ReturnCause.FOREIGN_JOURNAL,
                 )
             elif reason := reason or _format_reason(state, task, readable):
                 found[task_id] = pb.ReleaseItem(
@@ -140,7 +145,7 @@ def _foreign_reason(state: State, task: Task, dialect: str, readable: int) -> st
     writer = f"has journal_dialect {written!a}" if written else "has no journal_dialect"
     reader = f"has {dialect!a}" if dialect else "has none"
     python = "" if written and dialect else " (Python workers have none)"
-    return f"{FOREIGN_REASON}the worker that wrote it {writer}, and this one {reader}{python}"
+    return f"{FOREIGN}the worker that wrote it {writer}, and this one {reader}{python}"
 
 
 def _format_reason(state: State, task: Task, readable: int) -> str:

@@ -124,7 +124,7 @@ def result_message(result: Result, read: Read) -> pb.NodeResult:
 
 def reason_message(reason: NodeReason) -> pb.NodeReason:
     """Return why a node is not done as a message."""
-    return pb.NodeReason(**reason._asdict())
+    return pb.NodeReason(**reason._asdict() | {"lead": reason.lead._asdict()})
 
 
 def _plain(fields: dict[str, Any], *others: str) -> dict[str, Any]:

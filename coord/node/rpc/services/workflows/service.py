@@ -281,7 +281,9 @@ class WorkflowService:
         shown: Any = int(checked(views.get_workflow(state, request.id, namespace)).state)
         nodes = [reason_message(one) for one in found.nodes]
         return self._backend.show(
-            pb.ExplainWorkflowResponse(summary=found.summary, nodes=nodes, state=shown)
+            pb.ExplainWorkflowResponse(
+                summary=found.summary, nodes=nodes, state=shown, lead=found.lead._asdict()
+            )
         )
 
 
