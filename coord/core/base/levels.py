@@ -357,5 +357,7 @@ IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
 CAUSES_LEVEL: Final = 14
 """The state records a code for why a task was returned, or a schedule paused."""
+PAUSED_GRAPHS_LEVEL: Final = 14
+"""Journals record that a graph was paused, in a format that is withheld from older workers."""
 PURGED_BUDGETS_LEVEL: Final = 14
 """The cluster deletes what a purged workflow has spent of its budget."""

@@ -26,6 +26,7 @@ from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
     ask_person,
     distinct_steps,
+    has_level,
     is_from_file,
     is_kept,
     is_offline,
@@ -41,8 +42,10 @@ from agentnode.handler.adapters import (
     warn_once,
     was_parked,
     with_input,
+    write_aside,
 )
 from coord.client.durations import Duration
+from coord.core.base.levels import PAUSED_GRAPHS_LEVEL
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.files import continue_files, guard_files
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
@@ -245,6 +248,8 @@ class _Run:
         try:
             return await guarded._turn(answers)
         except GraphPausedError:
+            if has_level(self.ctx, PAUSED_GRAPHS_LEVEL):  # a worker of 0.7.0 cannot read this turn
+                await write_aside(self.ctx, "the paused graph", self.turns)
             # No "interrupts": an older worker would take an empty list for the graph's end.
             return {"paused": True}
         except AttributeError as error:

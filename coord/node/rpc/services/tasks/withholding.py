@@ -27,7 +27,12 @@ from coord.common.causes import ReturnCause
 from coord.common.released_messages import FOREIGN
 from coord.common.request_defaults import PLAIN_DIALECT
 from coord.core.attachments.queries import needs_pointers
-from coord.core.base.levels import DIALECTS_LEVEL, STABLE_PATHS_LEVEL, STRICT_LEVEL
+from coord.core.base.levels import (
+    DIALECTS_LEVEL,
+    PAUSED_GRAPHS_LEVEL,
+    STABLE_PATHS_LEVEL,
+    STRICT_LEVEL,
+)
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import WORKER_KIND
@@ -47,9 +52,17 @@ _PATHS: Final = 5
 _PATH_KEY: Final = "about the workspace: directory "  # see `agentnode.replay.journal.lease_paths`
 _STATE_KEY: Final = "about the tool state: "  # see `coord.integrations.recorded_state`
 _CHATS_KEY: Final = ": gemini chats 0\x1f"  # see `agentnode.replay.journal.history`
+_PAUSED_GRAPHS: Final = 6
+_GRAPH_KEY: Final = "about the paused graph: "  # see `coord.integrations.langgraph.run`
 _HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.journal.slots`
 _SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
-_FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0", _STRICT: "0.6.0", _PATHS: "0.7.0"}
+_FIRST_READER: Final = {
+    _PLAIN_KEYS: "0.2.0",
+    _HINTS: "0.3.0",
+    _STRICT: "0.6.0",
+    _PATHS: "0.7.0",
+    _PAUSED_GRAPHS: "0.9.0",
+}
 
 # Given to a worker that looks like an agent of 0.1.0. Such an agent never writes a journal, so a
 # journal with this mark is from a plain worker that uses the same gRPC library, and may return to
@@ -96,6 +109,7 @@ class Withholding:
         parks = state.level >= DIALECTS_LEVEL and bool(dialect or declared)
         newest, found = _STRICT if state.level >= STRICT_LEVEL else _POINTERS, {}
         newest = _PATHS if state.level >= STABLE_PATHS_LEVEL else newest
+        newest = _PAUSED_GRAPHS if state.level >= PAUSED_GRAPHS_LEVEL else newest
         for task_id, token, _, _ in tasks:
             task = state.tasks.get(serial_of(task_id))
             if task is None or task.lease is None or task.token != token:
@@ -186,6 +200,8 @@ def _inferred_format(state: State, claim: pb.ClaimRequest) -> int:
 def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
     keys = _keys_of(state, task)
+    if state.level >= PAUSED_GRAPHS_LEVEL and _GRAPH_KEY in keys:
+        return _PAUSED_GRAPHS
     if state.level >= STABLE_PATHS_LEVEL and any(
         k in keys for k in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)
     ):
