@@ -171,6 +171,7 @@ nav:
           - reference/worker-contract.md
           - reference/dashboard.md
           - reference/errors.md
+          - reference/causes.md
           - reference/metrics.md
           - reference/etcd.md
           - reference/etcd-gateway.md

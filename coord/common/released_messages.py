@@ -4,6 +4,9 @@ Up to 0.8.0, nodes, workers and clients recognized these sentences. So the sente
 change, and stored data, older peers and clusters below CAUSES_LEVEL offer nothing else. Call a
 reader only where the code or field that replaces it is absent. Do not add a sentence: add a code.
 
+A journal also identifies an operator's `--keep` by the reason that it has answered. If you reword
+such a reason, runs that were kept park once more.
+
 State-machine rules call some readers, whose answers must therefore never change either."""
 
 from __future__ import annotations

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -357,7 +356,7 @@ def test_an_answer_says_what_has_come_of_it(cli: Cli, monkeypatch: pytest.Monkey
 def test_signals_redrives_and_upgrades(cli: Cli, file: str) -> None:
     cli.client.replies |= {
         "workflows.retry": NodeState.OPEN,
-        "workflows.explain": SimpleNamespace(summary=""),
+        "workflows.explain": WorkflowExplanation(WorkflowState.FAILED, "", ()),
         "workflows.signal": True,
         "workflows.redrive": 2,
         "workflows.upgrade": "abcdef0123456789",

@@ -1,0 +1,159 @@
+"""The sentences that released programs recognize stay as they are, and so does their meaning.
+
+They are spelled out here as 0.8.0 has them. `tests/compat/test_released_causes.py` runs that
+release itself."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from coord.common import released_messages as released
+from coord.common.causes import REPORTED, Lead, ReturnCause
+from coord.core.tasks import causes
+from coord.core.tasks.causes import Cause
+
+ROOT = Path(__file__).parents[3]
+CHANGED = "the replay differs from the journal: "
+
+
+def test_the_sentences_are_unchanged() -> None:
+    texts = {name: one for name, one in vars(released).items() if name.isupper() and name[0] != "_"}
+    assert {name: one for name, one in texts.items() if isinstance(one, str)} == {
+        "REPORTED": "REPORTED",
+        "CHANGED": CHANGED,
+        "FOREIGN": "the journal cannot be read: ",
+        "STAYS": "it continues on its release: ",
+        "UNUSABLE": "its release cannot continue it: ",
+        "RESTARTED": "the handler has restarted itself",
+        "HAS_WAITED": "the handler has waited",
+        "LOST_LOCK": "the run no longer holds lock",
+        "HANDLER_RAISES": "the handler raises",
+        "UNREADABLE": "the code cannot read a recorded outcome",
+        "REPEATABLE": "The effect is repeatable and has not succeeded: --rerun runs it with the new"
+        " arguments",
+        "SKIPPED_DECISION": "--keep never skips a decision",
+        "NOT_REPEATED": " was not repeated by the rerun, so its outcome",
+        "ROLL_BACK": "Roll back the code, library or setting, or guard the change with ctx.patched",
+        "SUPERSEDED": "its agent has continued without it",
+        "UNDECLARED": "not declared by version ",
+        "NEEDS_PINS": "it needs a worker with --pin-releases",
+        "RETRY_LATEST": "`coord task retry` with --latest",
+        "STILL_RUNNING": "still running: ",
+        "ABANDONED": "its parent has cancelled the call",
+        "DELETED": "deleted with its queue",
+        "ITEM_DELETED": "its item was deleted with its queue",
+    }
+
+
+@pytest.mark.parametrize(
+    ("cause", "shown", "stored"),
+    [
+        (Cause.ATTEMPT_TIMEOUT, "attempt timed out after 5 ms", "attempt time-out of 5 ms is over"),
+        (Cause.NO_PROGRESS, "no progress for 5 ms", "no progress for 5 ms"),
+        (Cause.TOTAL_TIMEOUT, "total timeout of 5 ms exceeded", "total time-out of 5 ms is over"),
+    ],
+)
+def test_timeouts_keep_their_words(cause: Cause, shown: str, stored: str) -> None:
+    assert (causes._SHOWN[cause].format(5), causes._STORED[cause].format(5)) == (shown, stored)
+    assert released.error_cause(shown) == released.error_cause(stored) == cause.name
+    assert released.error_cause(shown.replace("5 ms", "two hours")) == REPORTED
+
+
+WRITERS = {
+    "agentnode/releases/runner.py": ["its release {} cannot start: "],
+    "agentnode/replay/calls/locks.py": [released.NOT_REPEATED, ". --keep does not help"],
+    "agentnode/replay/default/changes/parking.py": [". --keep lets the new call run"],
+    "agentnode/replay/strict/effects.py": [
+        ". --keep continues with that entry",
+        ": --keep lets the new effect run",
+        "{} has other data ({}) than in entry {}",
+    ],
+    "agentnode/replay/strict/reasons.py": [
+        "--keep lets the new call run",
+        "--keep does not help",
+        "--keep does not guess",
+    ],
+    "coord/client/context.py": ["the client is closed"],
+    "coord/client/workflows/ending.py": ["workflow {} did not complete"],
+    "coord/core/explain/blockers.py": ["the queue is resumed"],
+    "coord/core/explain/task.py": ["its child {} cannot start", "Task {}: "],
+    "coord/core/explain/workflow.py": [
+        "Resume it with ",
+        "it is waiting for the signal ",
+        "it is waiting for workflow ",
+        " workflows, including ",
+    ],
+    "coord/core/mailboxes/succession.py": ["--repeat-effects"],
+    "coord/core/scheduling/blockers.py": ["{} connects", "{} stops draining", " is held by {}"],
+    "coord/core/workflows/lifecycle/keys.py": [" is held by workflow "],
+    "coord/core/workflows/queries/reasons.py": ["task {} did not complete"],
+    "coord/node/rpc/authentication.py": ["does not exist or is disabled"],
+    "coord/node/rpc/gate.py": ["being restored"],
+}
+
+
+@pytest.mark.parametrize("path", WRITERS)
+def test_a_phrase_that_is_written_elsewhere_is_unchanged(path: str) -> None:
+    texts = []
+    for node in ast.walk(ast.parse((ROOT / path).read_text(encoding="utf-8"))):
+        parts = node.values if isinstance(node, ast.JoinedStr) else [node]
+        texts.append("".join(str(p.value) if isinstance(p, ast.Constant) else "{}" for p in parts))
+    assert not [one for one in WRITERS[path] if not any(one in text for text in texts)]
+
+
+def test_a_cancelled_parent_keeps_its_words() -> None:
+    error = causes._SHOWN[Cause.PARENT_CANCELLED].format(7)
+    assert released.is_cancelled_by_parent(error, "t7", is_whole=True)
+    assert not released.is_cancelled_by_parent(f"{error} by Ann", "t7", is_whole=True)
+
+
+@pytest.mark.parametrize(
+    ("reason", "cause"),
+    [
+        ("worker is leaving", "OTHER"),
+        ("the run no longer holds lock 'a'", "OTHER"),
+        ("the journal cannot be read: x", "FOREIGN_JOURNAL"),
+        ("it continues on its release: x. --keep does not help", "STAYS_ON_RELEASE"),
+        ("its release cannot continue it: x", "RELEASE_UNUSABLE"),
+        ("its release 0123456789abcdef cannot start: x", "RELEASE_CANNOT_START"),
+        (CHANGED + "x", "CHANGED_CODE"),
+        (CHANGED + "the run no longer holds lock 'a'. --keep does not help", "LOST_LOCK"),
+        (CHANGED + "the handler raises KeyError", "HANDLER_RAISES"),
+        (CHANGED + "the code cannot read a recorded outcome: x", "UNREADABLE_OUTCOME"),
+        (CHANGED + "x. --keep never skips a decision", "SKIPPED_DECISION"),
+        (CHANGED + "x. --keep does not guess among several calls", "UNMATCHED_RECORD"),
+        (CHANGED + "x. --keep continues with that entry", "CHANGED_EFFECT"),
+        (CHANGED + "x. --keep lets the new call run", "NEW_CALL"),
+        (CHANGED + "x has happened: --keep lets the new effect run", "UNKNOWN_OUTCOME"),
+        (CHANGED + "x was not repeated by the rerun, so its outcome is old", "STALE_OUTCOME"),
+        (CHANGED + "3 steps ran out of space, and x", "DISK_FULL"),
+    ],
+)
+def test_the_reason_of_an_older_worker_is_recognized(reason: str, cause: str) -> None:
+    assert released.return_cause(reason) == cause
+
+
+@pytest.mark.parametrize(
+    ("text", "lead"),
+    [
+        ("Task t1: its child t2 cannot start: its parent t1 holds the key.", Lead("t2")),
+        ("Task t1: ordered key 'k' is held by t3, which is dead.", Lead("t3")),
+        ("Task t1: concurrency key 'k' allows 1 task at a time (running: t4).", Lead("t4")),
+        ("Task t1: its ancestor t5 is paused until `coord task resume t5`.", Lead()),
+        ("concurrency key 'k' is held by workflow \"it's\" (running)", Lead(workflow_id="it's")),
+        ("it is waiting for 2 workflows, including 'w'", Lead(workflow_id="w")),
+        ("it is waiting for the signal 'go' or 'stop'", Lead(signal="go")),
+        ("has failed. Resume it with `coord workflow redrive w`.", Lead(remedy="REDRIVE")),
+    ],
+)
+def test_the_explanation_of_an_older_node_is_recognized(text: str, lead: Lead) -> None:
+    assert released.lead_in(text) == lead
+
+
+def test_the_manual_lists_every_cause() -> None:
+    page = (ROOT / "docs/reference/causes.md").read_text(encoding="utf-8")
+    missing = {one.name for one in (*ReturnCause, *Cause) if f"`{one.name}`" not in page}
+    assert missing == {"RESTARTED", "EARLIER_ERROR"}  # no task shows these
