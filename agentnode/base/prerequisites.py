@@ -15,6 +15,7 @@ from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
 from coord.client import LimitBudget, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
+from coord.common.advice import Option, cited, command_line
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowDefinition
 
@@ -143,14 +144,22 @@ async def _define_budget(client: Client, workflow: str, budget: LimitBudget) -> 
     is_less_strict = budget.hard > stored.hard
     has_other_months = budget.per and (budget.per, budget.timezone) != (stored.per, stored.timezone)
     if stored.amount != budget.amount or is_less_strict or has_other_months:
-        declared = f"{budget.amount}{_options_of(budget)}"
+        options = (
+            ("--budget", budget.amount),
+            *_options_of(budget),
+            ("--by", f"workflow:{workflow}"),
+        )
         warn_once_per_process(
-            f"workflow {workflow!r} declares a budget of {declared}, but its runs get"
-            f" {stored.amount}{_options_of(stored)} from the existing limit. To apply the declared"
-            f" budget, run `coord limit set {name} --budget {declared} --by workflow:{workflow}`"
+            f"workflow {workflow!r} declares a budget of {_described(budget)}, but its runs get"
+            f" {_described(stored)} from the existing limit. To apply the declared budget, run"
+            f" {cited('coord limit set', name, *options)}"
         )
 
 
-def _options_of(budget: LimitBudget) -> str:
-    zone = f" --timezone {budget.timezone}" if budget.timezone else ""
-    return (f" --per {budget.per}{zone}" if budget.per else "") + (" --hard" if budget.hard else "")
+def _options_of(budget: LimitBudget) -> list[Option]:
+    period = [("--per", budget.per), ("--timezone", budget.timezone or None)] if budget.per else []
+    return [*period, ("--hard", budget.hard)]
+
+
+def _described(budget: LimitBudget) -> str:
+    return command_line("", budget.amount, *_options_of(budget))

@@ -33,6 +33,7 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.transport.stand_in import stand_in
+from coord.common.advice import cited
 from coord.common.terminal.text import duration
 
 _FRESH_RESULT_MS: Final = 600_000
@@ -210,7 +211,9 @@ class _TaskRun(Run):
                 await tasks.wait([one.id for one in cleanups])
             for one in cleanups:
                 if one.state == "dead":
-                    notify(f"cleanup {one.id} has failed: see `coord task explain {one.id}`")
+                    notify(
+                        f"cleanup {one.id} has failed: see {cited('coord task explain', one.id)}"
+                    )
 
 
 class _WorkflowRun(Run):

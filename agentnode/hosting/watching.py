@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shlex
 from collections.abc import Hashable
 from contextlib import suppress
 from itertools import islice
@@ -12,6 +11,7 @@ from typing import Final, Literal, NamedTuple, NoReturn
 from agentnode.hosting.quiet import notify
 from coord.client import Client, CoordError, FailedPreconditionError, NodeState, WorkflowState
 from coord.client.transport.stand_in import stand_in
+from coord.common.advice import cited, command_line
 
 _MIN_PERIOD_S: Final = 0.5
 _MAX_PERIOD_S: Final = 5.0
@@ -91,14 +91,14 @@ class _Survey:
         ):
             self.parked = FailedPreconditionError(
                 f"{why.summary}\nAs it is, this code cannot continue the run. To start over, use "
-                f"a new id, or run `coord task cancel {ref.id}` if the call has none.",
+                f"a new id, or run {cited('coord task cancel', ref.id)} if the call has none.",
                 "PARKED",
                 {"task_id": ref.id},
             )
         elif reasons and not why.state.finished:
             approvals = await self._client.tasks.approvals(ref.id)
             for one in approvals:
-                command = shlex.join(["coord", "task", "approve", ref.id, one.name])
+                command = command_line("coord task approve", ref.id, one.name)
                 self.waits[ref, one.request_id] = f"{ref} is waiting for approval: {command}"
             if not approvals and not (children and "WAITING" in reasons):
                 self.waits.setdefault(reasons, why.summary)
@@ -111,7 +111,9 @@ class _Survey:
         parts += [Ref("task", one) for node in nodes for one in reversed(node.task_ids)]
         for one in nodes:
             if one.kind == "approve":
-                command = shlex.join(["coord", "workflow", "decide", ref.id, one.name, "--approve"])
+                command = command_line(
+                    "coord workflow decide", ref.id, one.name, ("--approve", True)
+                )
                 self.waits[ref, one.name] = f"{ref} is waiting for approval: {command}"
         waiting = tuple(one.name for one in nodes if one.kind == "wait" or one.asks)
         if waiting or found.queued or found.state is WorkflowState.PAUSED:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import re
-import shlex
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
@@ -38,6 +37,7 @@ from coord.client.runs.recordings import (
     recording_of,
     unfinished_tasks,
 )
+from coord.common.advice import cited
 from coord.common.lost_locks import LOST_LOCK
 from coord.core.base.levels import STRICT_LEVEL
 from coord.pb.mailbox_pb2 import ListMailboxesRequest
@@ -228,8 +228,8 @@ class Check:
             if task_id := await self._first_run_in(queue):
                 self.report.warnings.append(
                     f"queue {queue!r} has unfinished runs of this code, such as {task_id}, which do"
-                    f" not move. Check them with `--queues {shlex.quote(queue)}`, and keep a worker"
-                    " on that queue until they have finished"
+                    f" not move. Check them with {cited('', ('--queues', queue))}, and keep a"
+                    " worker on that queue until they have finished"
                 )
         return bool(held or possible_moves or former_queues)
 

@@ -17,6 +17,7 @@ from coord.client import CoordError
 from coord.client.journal_types import summary_of
 from coord.client.runs.recordings import Recording
 from coord.client.tasks.parked import change_json, errors_json, preview_lines
+from coord.common.advice import command_line
 from coord.common.escapes import escape_line
 from coord.common.terminal.text import counted
 
@@ -110,7 +111,8 @@ def check_text(report: Report, queues: Sequence[str], module: str) -> str:
     lines += [f"Warning: {one}" for one in report.warnings]
     replayed = (one for one in groups if one.verdict not in ("skipped", "unhandled"))
     if first := next((one for one in replayed if not one.cause.startswith(PINNED)), None):
-        lines.append(f"To see a difference, run: agentnode replay {module} {first.task_ids[0]}")
+        replay = command_line("agentnode replay", module, first.task_ids[0])
+        lines.append(f"To see a difference, run: {replay}")
     return "\n".join(map(escape_line, lines))
 
 

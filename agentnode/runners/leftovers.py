@@ -6,6 +6,7 @@ from agentnode.base.held import HeldTask
 from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler, Registry
 from coord.client.schedules.types import SCHEDULE_LABEL
+from coord.common.advice import cited
 
 
 def warn_of_leftovers(
@@ -22,7 +23,7 @@ def warn_of_leftovers(
             held,
             "schedule",
             f"schedule {name!r} started this task, but this worker's code does not declare it. If"
-            f" its decorator was removed, stop it with `coord schedule delete {name}`",
+            f" its decorator was removed, stop it with {cited('coord schedule delete', name)}",
         )
     if handler.is_limited_by_name and claim.type != handler.name and claim.type in handler.aliases:
         warnings.warn(

@@ -8,7 +8,6 @@ belong to one application if they handle a common task type."""
 from __future__ import annotations
 
 import asyncio
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
@@ -21,6 +20,7 @@ from agentnode.handler.registry import Registry
 from agentnode.worker.standby import STANDBY_S, is_on_standby
 from coord.client import Client, NotFoundError, PermissionDeniedError, QueueInfo, WorkerInfo
 from coord.common import clock
+from coord.common.advice import cited
 
 _RETRY_S: Final = 0.5
 _CHECK_S: Final = 30.0
@@ -126,13 +126,13 @@ class EventsDeclarer:
         self._dropped[queue] = dropped
 
     def _command(self, queue: str) -> str:
-        return shlex.join(["coord", "queue", "set", queue, "--events-topic", self._topic])
+        return cited("coord queue set", queue, ("--events-topic", self._topic))
 
     def _report_rival(self, queue: str, current: str) -> None:
         text = (
             f"queue {queue!r} cannot publish its events to {self._topic!r}: it publishes them to"
             f" {current!r}, and another application works on it. Give both the same events_topic,"
-            f" or separate queues. To rename the topic for both, run `{self._command(queue)}`"
+            f" or separate queues. To rename the topic for both, run {self._command(queue)}"
         )
         self._fail(queue, text, text, is_fatal=True)
 
@@ -145,7 +145,7 @@ class EventsDeclarer:
             text += (
                 ". The worker needs `read` and `work` on the queue and `submit` on the topic, and"
                 " `read` on workers to replace another topic. Without the last two, or to replace"
-                f" an operator's topic, let one run `{command}`"
+                f" an operator's topic, let one run {command}"
             )
         self._fail(queue, text, error.reason, is_fatal=is_denied or error.reason == "LEVEL_TOO_LOW")
 

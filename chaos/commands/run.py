@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-import shlex
 import signal
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
@@ -35,6 +34,7 @@ from chaos.testbed.network import NetworkError
 from chaos.workloads import GENERAL_WORKLOADS, WORKLOADS
 from chaos.workloads.base import WorkloadOptions
 from coord.client import ClusterStatus
+from coord.common.advice import Option, command_line
 from coord.common.terminal.entry import complain
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
@@ -334,42 +334,40 @@ async def _until_interrupted(run_: Run, signals: list[signal.Signals]) -> RunRec
 
 def replay_line(options: RunOptions) -> str:
     """Return the command that repeats the run with the same random choices."""
-    words = [
-        "chaos",
-        "run",
-        *(("--cluster", options.cluster) if options.cluster else ("--nodes", str(options.nodes))),
-        *(("--workload", ",".join(options.workloads)) if options.workloads else ()),
-        *(() if options.cluster else ("--nemesis", options.nemesis)),
-        *("--duration", f"{options.duration_s:g}"),
-        *("--seed", str(options.seed)),
+    chosen: list[Option] = [
+        ("--cluster", options.cluster) if options.cluster else ("--nodes", options.nodes),
+        ("--workload", ",".join(options.workloads) or None),
+        ("--nemesis", None if options.cluster else options.nemesis),
+        ("--duration", f"{options.duration_s:g}"),
+        ("--seed", str(options.seed)),
     ]
     standard = WorkloadOptions()
     for name in ("clients", "rate", "timeout_ms"):
         value = getattr(options.workload, name)
         if value != getattr(standard, name):
-            words += [f"--{name.replace('_', '-')}", f"{value:g}"]
+            chosen.append((f"--{name.replace('_', '-')}", f"{value:g}"))
     if options.network != "proxy":
-        words += ["--network", options.network]
+        chosen.append(("--network", options.network))
     if options.base_port:
-        words += ["--base-port", str(options.base_port)]
+        chosen.append(("--base-port", str(options.base_port)))
     if options.quiet_s != (1.5, 4.0):
-        words += ["--quiet", "{:g}:{:g}".format(*options.quiet_s)]
+        chosen.append(("--quiet", "{:g}:{:g}".format(*options.quiet_s)))
     if options.every_s:
-        words += ["--interval", f"{options.every_s:g}"]
+        chosen.append(("--interval", f"{options.every_s:g}"))
     if options.max_faults:
-        words += ["--faults", str(options.max_faults)]
+        chosen.append(("--faults", str(options.max_faults)))
     if options.min_available:
-        words += ["--min-available", f"{options.min_available:g}"]
+        chosen.append(("--min-available", f"{options.min_available:g}"))
     if options.secure:
-        words.append("--secure")
+        chosen.append(("--secure", True))
     for name, value in options.settings.items():
-        words += ["--setting", f"{name}={_as_typed(value)}"]
+        chosen.append(("--setting", f"{name}={_as_typed(value)}"))
     if options.hold_s:
-        words += ["--hold", "{:g}:{:g}".format(*options.hold_s)]
-    return shlex.join([*words, *_users_options(options)])
+        chosen.append(("--hold", "{:g}:{:g}".format(*options.hold_s)))
+    return command_line("chaos run", *chosen, *_users_options(options))
 
 
-def _users_options(options: RunOptions) -> Iterator[str]:
+def _users_options(options: RunOptions) -> list[Option]:
     pairs = [("--fault-command", options.fault_command)]
     if (found := options.application) is not None:
         pairs = [("--worker", command) for command in found.workers]
@@ -380,7 +378,7 @@ def _users_options(options: RunOptions) -> Iterator[str]:
             pairs.append(("--check-seconds", f"{options.check_s:g}"))
     if options.drain_s != USER_DRAIN_S:
         pairs.append(("--drain", f"{options.drain_s:g}"))
-    return (word for pair in pairs if pair[1] for word in pair)
+    return [pair for pair in pairs if pair[1]]
 
 
 def _settings(pairs: list[str]) -> dict[str, Setting]:

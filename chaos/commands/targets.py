@@ -4,7 +4,6 @@ module has the options that belong to each, and what the user is told before the
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from collections.abc import Collection, Mapping
 
@@ -18,6 +17,7 @@ from chaos.run.runner import RunOptions
 from chaos.run.schedule import needs_of
 from chaos.workloads import WORKLOADS
 from coord.client import ClusterStatus
+from coord.common.advice import cited
 from coord.common.terminal.text import printable
 
 WORKER_NEMESES = "agent-kill,kill:leader,agent-zombie,agent-partition,partition:isolate-leader"
@@ -110,10 +110,12 @@ def confirm(options: RunOptions, status: ClusterStatus, namespace: str, *, yes: 
 
 def left_behind(endpoints: str, namespace: str, reason: str) -> str:
     """Return the message for a cleanup that has failed."""
-    command = ["coord", "--endpoints", endpoints, "erase", "--namespace", namespace, "--all"]
+    command = cited(
+        "coord", ("--endpoints", endpoints), "erase", ("--namespace", namespace), ("--all", True)
+    )
     return (
         f"the test's data is still in the cluster: {reason}; delete it with "
-        f"`{shlex.join(command)}`, which also discards the earlier versions of all other keys"
+        f"{command}, which also discards the earlier versions of all other keys"
     )
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from random import Random
 
+from coord.common.advice import command_line
 from coord.core.base.levels import (
     AUTH_LEVEL,
     CHANGED_REPLAY_LEVEL,
@@ -320,13 +321,15 @@ class SimPlan:
 
     def replay(self) -> str:
         """Return the command line that repeats exactly this run."""
-        words = [f"chaos sim --seeds {self.seed}:{self.seed + 1} --nodes {self.nodes}"]
-        words.append(f"--engine {self.engine} --profile {self.profile}")
-        if self.engine == HARDENED or self.level:
-            words.append(f"--level {self.level}")
-        if self.kept is not None:
-            words.append(f"--keep {','.join(map(str, self.kept)) or 'none'}")
-        return " ".join(words)
+        return command_line(
+            "chaos sim",
+            ("--seeds", f"{self.seed}:{self.seed + 1}"),
+            ("--nodes", self.nodes),
+            ("--engine", self.engine),
+            ("--profile", self.profile),
+            ("--level", self.level if self.engine == HARDENED or self.level else None),
+            ("--keep", None if self.kept is None else ",".join(map(str, self.kept)) or "none"),
+        )
 
 
 def make_plan(

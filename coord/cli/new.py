@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shlex
 from importlib.resources import files
 from pathlib import Path
 from string import Template
@@ -16,6 +15,7 @@ import typer
 from coord.cli.exits import CommandError
 from coord.cli.install_source import PACKAGE, Source, install_source
 from coord.cli.remote import OutputOption, output_of
+from coord.common.advice import command_line
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.text import printable
 
@@ -29,7 +29,7 @@ OPTIONAL_FILES = {
 TEMPLATES = files("coord.cli") / "new_project"
 NEXT_STEPS = """
 Run the agent:
-  cd {directory}
+  {cd}
   python agent.py tides
 
 README.md shows how to test it, pin its releases, and move it to a cluster."""
@@ -68,9 +68,8 @@ def new(
     if out.is_json:
         out.json({"directory": str(directory), "files": names})
         return
-    shown = printable(shlex.quote(str(directory)))
-    typer.echo(f"Created {', '.join(names)} in {shown}.")
-    typer.echo(NEXT_STEPS.format(directory=shown))
+    typer.echo(f"Created {', '.join(names)} in {printable(str(directory))}.")
+    typer.echo(NEXT_STEPS.format(cd=command_line("cd", str(directory))))
 
 
 def write_project(directory: Path, names: list[str], source: Source | None) -> None:

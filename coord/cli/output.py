@@ -49,6 +49,11 @@ class Output:
     def is_json(self) -> bool:
         return self.form is Format.JSON
 
+    @property
+    def has_proposed(self) -> bool:
+        """Whether the output for people has named a command."""
+        return self._printer.has_proposed
+
     def json(self, value: Mapping[str, Any]) -> None:
         sys.stdout.write(json_text(value, indent=2) + "\n")
 

@@ -26,6 +26,7 @@ from coord.client.transport.errors import (
     TooStaleError,
     UnavailableError,
 )
+from coord.common.advice import Option, command_line, has_command
 from coord.common.terminal.help import PlainCommand, PlainGroup
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
@@ -80,13 +81,23 @@ class Remote:
         self.cut_note = ""  # printed after the output
         self.error_note = ""  # appended to the error, if the command fails
 
-    def cut(self, found: list[T], limit: int, cursor: Callable[[T], str] | None = None) -> list[T]:
+    def cut(
+        self, found: list[T], limit: int, cursor: Callable[[T], Option] | None = None
+    ) -> list[T]:
         """Return `limit` rows of a listing that asked for one more, and note whether it got more.
         `cursor` returns the option that continues after a row."""
         if len(found) > limit:
-            remedy = f"use {cursor(found[limit - 1])}" if cursor else "raise --limit"
+            last = found[limit - 1]
+            remedy = f"use {command_line('', cursor(last))}" if cursor else "raise --limit"
             self.cut_note = f"showing the first {limit:,}; {remedy} to see more"
         return found[:limit]
+
+    @property
+    def namespace_note(self) -> str:
+        """The reminder that a proposed command needs this one's --namespace too, or ""."""
+        if not self.given_namespace:
+            return ""
+        return f"add {command_line('', ('--namespace', self.given_namespace))} to proposed commands"
 
     @property
     def more_json(self) -> dict[str, bool]:
@@ -203,10 +214,11 @@ async def _run(
     try:
         await _run_body(body, cli, values)
     except (CommandError, CoordError) as error:
-        if not cli.error_note:
+        notes = [cli.error_note, cli.namespace_note if has_command(str(error)) else ""]
+        if not any(notes):
             raise
         shown = explain(error) if isinstance(error, CoordError) else error
-        raise CommandError(f"{shown}; {cli.error_note}", shown.code) from error
+        raise CommandError("; ".join(filter(None, [str(shown), *notes])), shown.code) from error
 
 
 async def _run_body(body: Callable[..., Awaitable[None]], cli: Remote, values: Any) -> None:
@@ -215,6 +227,9 @@ async def _run_body(body: Callable[..., Awaitable[None]], cli: Remote, values: A
         if cli.cut_note:
             cli.out.flush()
             note(cli.cut_note)
+        if cli.namespace_note and cli.out.has_proposed:
+            cli.out.flush()
+            note(cli.namespace_note)
     except TooStaleError as error:
         raise CommandError(str(error)) from error
     except NoLeaderError as error:

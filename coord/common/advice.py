@@ -60,6 +60,16 @@ def cited(program: str, *arguments: str | int | Option) -> str:
     return f"`{command_line(program, *arguments)}`"
 
 
+def export_line(variable: str, value: str) -> str:
+    """Return the command that sets an environment variable in the reader's shell."""
+    return f"export {variable}={_word(value)}"
+
+
+def has_command(text: str) -> bool:
+    """Return whether a text seems to propose a command. Use this only to show a reminder."""
+    return any(f"{before}coord " in text for before in ("`", "'", ": ", "with "))
+
+
 def in_quotes(line: str) -> str:
     """Return a command between single quotes, or between backticks if it has quotes of its own.
     Pasted with the outer quotes, its names would otherwise be unquoted."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from importlib import metadata
 
+from coord.common.advice import command_line
 from coord.integrations.internals import check_internals
 
 
@@ -42,8 +42,9 @@ def requires(extra: str, lowest: Mapping[str, str], feature: str = "") -> Iterat
         raise
     except ImportError as error:
         if not isinstance(error, ModuleNotFoundError) or "." in (error.name or ""):
-            pins = shlex.join(f"{name}=={floor}.*" for name, floor in lowest.items())
-            install = f"upgrade coord, or return to a supported version with pip install {pins}"
+            pins = [f"{name}=={floor}.*" for name, floor in lowest.items()]
+            older = command_line("pip install", *pins)
+            install = f"upgrade coord, or return to a supported version with {older}"
         what = feature or f"the {extra} adapter"
         raise FrameworkError(
             f"{what} does not work with {', '.join(installed)} ({error}): {install}"
@@ -59,7 +60,7 @@ def _install_command(extra: str, lowest: Mapping[str, str]) -> str:
             if marker.strip() == f'extra == "{extra}"':
                 wanted.append(requirement.strip())
     wanted = wanted or [f"{name}>={floor}" for name, floor in lowest.items()]
-    return shlex.join(["pip", "install", *wanted])
+    return command_line("pip install", *wanted)
 
 
 def _release(version: str) -> tuple[int, ...]:

@@ -12,7 +12,6 @@ import asyncio
 import json
 import os
 import secrets
-import shlex
 import shutil
 import signal
 import sys
@@ -22,12 +21,14 @@ from asyncio.subprocess import PIPE, STDOUT, Process
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TextIO
 
 import grpc
 import grpc.aio
 
+from coord.common.advice import command_line, export_line
 from coord.localcluster import web
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.launch import NO_BOOTSTRAP_WAIT
@@ -392,18 +393,20 @@ class _DevCluster:
     def _how_to_use(self) -> list[str]:
         """Return lines that can be pasted one by one."""
         endpoints = ",".join(self._layout.addresses.values())
-        begin, where = "", f" --endpoints {endpoints}"
-        variable = f"COORD_ENDPOINTS={endpoints}"
+        variable, value, environment = "COORD_ENDPOINTS", endpoints, {}
         if self._secured is not None:  # the file also says where the nodes are
-            variable = f"COORD_CREDENTIALS={shlex.quote(str(self._secured.credentials_file))}"
-            begin, where = f"{variable} ", ""
-        return [
-            f"  export {variable}",
-            f"  {begin}coord{where} status",
-            f"  {begin}coord{where} task submit --queue demo --payload hello",
-            f"  {begin}agentnode exec{where} --queues demo -- cat",
-            f"  {begin}agentnode run{where} MODULE --queues demo --slots 4",
+            variable, value = "COORD_CREDENTIALS", str(self._secured.credentials_file)
+            environment = {variable: value}
+        where = ("--endpoints", None if environment else endpoints)
+        line, demo = partial(command_line, environment=environment), ("--queues", "demo")
+        commands = [
+            export_line(variable, value),
+            line("coord", where, "status"),
+            line("coord", where, "task", "submit", ("--queue", "demo"), ("--payload", "hello")),
+            line("agentnode exec", where, demo, ("--", True), "cat"),
+            line("agentnode run", where, "MODULE", demo, ("--slots", 4)),
         ]
+        return [f"  {one}" for one in commands]
 
     async def _stop_all(self) -> None:
         """Stop all nodes at once. A leader that has no successor left is told not to look for

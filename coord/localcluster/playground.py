@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 import signal
 import sys
@@ -12,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from coord.common.advice import command_line
 from coord.localcluster.cluster import LocalCluster
 from coord.localcluster.ports import free_base_port
 from coord.localcluster.processes import (
@@ -77,15 +77,15 @@ class Playground:
     @property
     def how_to_use(self) -> list[str]:
         """The commands to look at a playground that was kept, and to stop it."""
-        access = f"COORD_ENDPOINTS={','.join(self.cluster.endpoints)}"
+        access = {"COORD_ENDPOINTS": ",".join(self.cluster.endpoints)}
         if self.cluster.credentials_file is not None:
-            access = f"COORD_CREDENTIALS={shlex.quote(str(self.cluster.credentials_file))}"
-        coord = _coord_command()
-        down = f"{coord} local down --wipe --dir {shlex.quote(str(self.cluster.directory))}"
+            access = {"COORD_CREDENTIALS": str(self.cluster.credentials_file)}
+        coord, directory = _coord_command(), ("--dir", str(self.cluster.directory))
+        down = command_line("", coord, "local", "down", ("--wipe", True), directory)
         return [
             f"the cluster is still running in {self._directory}",
-            f"inspect it: {access} {coord} status",
-            f"stop it:    {down} && rm -r {shlex.quote(str(self._directory))}",
+            f"inspect it: {command_line('', coord, 'status', environment=access)}",
+            f"stop it:    {down} && {command_line('rm -r', str(self._directory))}",
         ]
 
     def remove(self) -> None:
@@ -110,7 +110,7 @@ def _coord_command() -> str:
     """Return how to run `coord` in the user's shell, where its environment may not be active."""
     installed = Path(sys.executable).with_name("coord")
     is_hidden = installed.exists() and shutil.which("coord") != str(installed)
-    return shlex.quote(str(installed)) if is_hidden else "coord"
+    return str(installed) if is_hidden else "coord"
 
 
 @contextmanager

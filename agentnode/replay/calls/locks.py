@@ -31,6 +31,7 @@ from agentnode.replay.journal.store import insist
 from coord.client.journal_types import HINT_MARK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
+from coord.common.advice import cited
 from coord.common.lost_locks import LOST_LOCK
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block
@@ -50,8 +51,8 @@ _RELEASED: Final = (
     " close that with contextlib.aclosing. Otherwise check what the block has done. "
 )
 _RERUN: Final = (
-    "Then take the lock again and repeat the block's steps with `coord task resolve {task}"
-    " --rerun`, or cancel the task. --keep does not help"
+    "Then take the lock again and repeat the block's steps with {rerun}, or cancel the task."
+    " --keep does not help"
 )
 _OUTDATED: Final = (
     "{call} would get the outcome of entry {entry}, which is from before its block had lock"
@@ -66,7 +67,7 @@ _SURVIVED: Final = (
 )
 _COLLECTING: Final = re.compile(r"child \S+ (wait|outcome) \d+")  # see `ChildCall._key`
 _RERAN: Final = b'"rerun"'
-_FORK: Final = "Then start before the block with `coord task fork {task} --after {before}`"
+_FORK: Final = "Then start before the block with {fork}"
 
 
 def _current_task() -> asyncio.Task[Any] | None:
@@ -254,11 +255,12 @@ class Locks:
 
     def _reason(self, block: Block, request: JournalEntry) -> str:
         cause = _LOST if self._is_lost(block) else _RELEASED
+        task_id = self._run.held.claim.task_id
         return (cause + (_RERUN if self._run.rules.parking.parks_on_change else _FORK)).format(
             name=block.name,
             entry=request.number,
-            before=request.number - 1,
-            task=self._run.held.claim.task_id,
+            fork=cited("coord task fork", task_id, ("--after", request.number - 1)),
+            rerun=cited("coord task resolve", task_id, ("--rerun", True)),
         )
 
     @contextlib.contextmanager

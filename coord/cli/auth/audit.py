@@ -44,7 +44,7 @@ async def list_audit(
                 break
     if records and records[0].number > after + 1:
         note(_gone_before(records[0].number))
-    records = cli.cut(records, limit, lambda last: f"--after {last.number}")
+    records = cli.cut(records, limit, lambda last: ("--after", last.number))
     if cli.out.is_json:
         cli.out.json({"records": [_json(record) for record in records], **cli.more_json})
         return

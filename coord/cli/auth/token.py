@@ -104,7 +104,7 @@ async def list_tokens(
     """List valid tokens. The cluster does not store their secrets."""
     async with cli.client(use_session=False) as client:
         tokens = await client.auth.list_tokens(user, limit=limit + 1, after=after)
-    tokens = cli.cut(tokens, limit, lambda last: f"--after {last.id}")
+    tokens = cli.cut(tokens, limit, lambda last: ("--after", last.id))
     if cli.out.is_json:
         cli.out.json({"tokens": [_json(token) for token in tokens], **cli.more_json})
         return

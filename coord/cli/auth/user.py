@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -98,7 +97,7 @@ async def list_users(
     """List users, ordered by name."""
     async with cli.client(use_session=False) as client:
         users = await client.auth.list_users(limit=limit + 1, after=after)
-    users = cli.cut(users, limit, lambda last: f"--after {shlex.quote(last.name)}")
+    users = cli.cut(users, limit, lambda last: ("--after", last.name))
     if cli.out.is_json:
         cli.out.json({"users": [_json(user) for user in users], **cli.more_json})
         return

@@ -193,7 +193,7 @@ def _list_choices(
         "--before-index": moment.before_index != NO_LIMIT and moment.before_index,
         "-o": cli.out.is_json and "json",
     }
-    options = [str(word) for pair in given.items() if pair[1] for word in pair]
+    options = [(option, str(value)) for option, value in given.items() if value]
     described = [describe_history(one, error.listing, out, options) for one in error.histories]
     if cli.out.is_json:
         cli.out.json({"histories": described})

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -14,6 +13,7 @@ import typer
 from coord.cli.amounts import period_ms
 from coord.cli.exits import CommandError
 from coord.cli.output import Output
+from coord.common.advice import command_line, export_line
 from coord.node.provision.cluster import ClusterFiles, create, open_files
 from coord.node.provision.layout import ClusterPlan, NodePlan, ProvisionError, node_in, nodes_in
 from coord.node.provision.recovery import recover_admin
@@ -119,7 +119,7 @@ def certify_user(name: str, directory: Path, days: int | None) -> None:
         )
     typer.echo(f"The certificate and private key for {name} are in {path}.")
     typer.echo(f"Transfer the file securely. {name} can use it with:")
-    typer.echo(f"  export COORD_CREDENTIALS={shlex.quote(str(path))}")
+    typer.echo(f"  {_export(path)}")
 
 
 def recover_admin_with(config: Path, out: Path) -> None:
@@ -131,7 +131,7 @@ def recover_admin_with(config: Path, out: Path) -> None:
         f"{config} now contains the hash of a new token. Restart the node that uses this file."
     )
     typer.echo("Once it is up, you can act as the administrator with:")
-    typer.echo(f"  export COORD_CREDENTIALS={shlex.quote(str(out))}")
+    typer.echo(f"  {_export(out)}")
     typer.echo("The lost token stays valid until you revoke it. The new one is listed last:")
     typer.echo("  coord token list --user admin")
     typer.echo("  coord token revoke ID")
@@ -176,15 +176,19 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
             "3 or 5."
         )
     yield "Then administer the cluster from this machine:"
-    yield f"  export COORD_CREDENTIALS={shlex.quote(str(files.credentials))}"
+    yield f"  {_export(files.credentials)}"
     yield "  coord status"
     yield ""
     authority = files.directory / "authority"
     yield f"Keep {authority} safe: anyone with the CA's key can impersonate any node or user."
     if not plan.offline_authority:
         yield "Each node's directory also has that key, for join tokens and automatic renewal."
-        directory = shlex.quote(str(files.directory))
-        yield f"To remove it: coord init --dir {directory} --renew --offline-authority"
+        options = (
+            ("--dir", str(files.directory)),
+            ("--renew", True),
+            ("--offline-authority", True),
+        )
+        yield f"To remove it: {command_line('coord init', *options)}"
 
 
 def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
@@ -193,16 +197,14 @@ def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
         f"The files for {node.node_id} are in {files.directory / node.node_id}. Add it to the "
         "cluster:"
     )
-    yield (
-        f"  coord member add {node.node_id} --address {node.client_address} "
-        f"--peer-address {node.peer_address}"
-    )
+    addresses = (("--address", node.client_address), ("--peer-address", node.peer_address))
+    yield f"  {command_line('coord member add', node.node_id, *addresses)}"
     if node.is_local:
         yield f"  {_start(here)}"
     else:
         yield f"  {_copy(files, node)}"
         yield f"  {_start(f'coord-{node.node_id}/coord.toml')}    # on {node.host}"
-    yield f"  coord member promote {node.node_id}"
+    yield f"  {command_line('coord member promote', node.node_id)}"
 
 
 def _how_to_renew(files: ClusterFiles, what: str, withdrawn: bool) -> Iterator[str]:
@@ -210,10 +212,11 @@ def _how_to_renew(files: ClusterFiles, what: str, withdrawn: bool) -> Iterator[s
     yield "The nodes reload them as soon as the files are in place, without a restart."
     for node in files.plan.nodes:
         if not node.is_local:
-            source = shlex.quote(str(files.certificates_of(node.node_id)))
-            yield f"  scp -rp {source} {node.host}:coord-{node.node_id}/"
+            source = str(files.certificates_of(node.node_id))
+            yield "  " + command_line("scp -rp", source, f"{node.host}:coord-{node.node_id}/")
             if withdrawn:
-                yield f"  ssh {node.host.strip('[]')} rm -f coord-{node.node_id}/tls/ca.key"
+                remove = command_line("rm -f", f"coord-{node.node_id}/tls/ca.key")
+                yield f"  {command_line('ssh', node.host.strip('[]'))} {remove}"
     if withdrawn:
         yield "Without the CA's key, nodes accept no join tokens and renew no certificates."
         yield "If a node joined with a token, create its tls directory with --add, and copy it too."
@@ -226,9 +229,13 @@ def _how_to_renew(files: ClusterFiles, what: str, withdrawn: bool) -> Iterator[s
 
 
 def _copy(files: ClusterFiles, node: NodePlan) -> str:
-    source = shlex.quote(str(files.directory / node.node_id))
-    return f"scp -rp {source} {node.host}:coord-{node.node_id}"
+    source = str(files.directory / node.node_id)
+    return command_line("scp -rp", source, f"{node.host}:coord-{node.node_id}")
+
+
+def _export(credentials: Path) -> str:
+    return export_line("COORD_CREDENTIALS", str(credentials))
 
 
 def _start(configuration: str) -> str:
-    return f"coord serve --config {shlex.quote(configuration)}"
+    return command_line("coord serve", ("--config", configuration))

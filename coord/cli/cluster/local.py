@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from coord.cli.exits import INTERRUPTED, REFUSED, require_posix
 from coord.cli.output import Column, Format, Output, note
 from coord.cli.remote import OutputOption, group, output_of
 from coord.cli.selectors import refuse_empty_selectors
+from coord.common.advice import export_line
 from coord.common.terminal.entry import complain
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.interrupts import take_interrupts
@@ -155,7 +155,7 @@ def up(
     lines = [serving if started else "already up", _export(cluster.endpoints)]
     file = cluster.credentials_file
     if file is not None:
-        lines.append(f"export COORD_CREDENTIALS={shlex.quote(str(file))}")
+        lines.append(export_line("COORD_CREDENTIALS", str(file)))
     facts: dict[str, Any] = {"started": started, "endpoints": cluster.endpoints}
     facts["credentials"] = file and str(file)
     facts["metrics"] = list(cluster.metrics_urls.values())
@@ -349,7 +349,7 @@ def _note_new_metrics(local: Local, before: Mapping[str, str]) -> None:
 
 
 def _export(addresses: Iterable[str]) -> str:
-    return f"export COORD_ENDPOINTS={','.join(addresses)}"
+    return export_line("COORD_ENDPOINTS", ",".join(addresses))
 
 
 def _seconds_since(begun: float) -> str:

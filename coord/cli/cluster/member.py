@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Annotated
 
@@ -13,6 +12,7 @@ from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
 from coord.client import Client, CoordError, Member
+from coord.common.advice import cited, command_line, in_quotes
 from coord.common.terminal.options import whole
 
 app = group("member", "Cluster membership.")
@@ -151,9 +151,8 @@ def check_replacement(
             "node another id"
         )
     if there is not None and not there.learner and old in known:
-        raise CommandError(
-            f"{new} is already a voting member; finish with 'coord member remove {old}'"
-        )
+        remove = in_quotes(command_line("coord member remove", old))
+        raise CommandError(f"{new} is already a voting member; finish with {remove}")
     taken = {
         one: member.id
         for member in members
@@ -164,9 +163,10 @@ def check_replacement(
         if one in taken:
             raise CommandError(f"{one} is already the address of {taken[one]}")
     if old not in known and there is None:
+        add = in_quotes(command_line("coord member add", new, "...", ("--promote", True)))
         raise CommandError(
             f"member {old!r} not found (members: {', '.join(sorted(known))}); if it was already "
-            f"removed, continue with 'coord member add {new} ... --promote'"
+            f"removed, continue with {add}"
         )
     return old in known
 
@@ -175,14 +175,21 @@ def _say_how_to_start(cli: Remote, node: str, address: str, peer_address: str) -
     _say(cli, f"{node} is a learner; start it if it is not running yet")
     if cli.origin.read().secure:
         # A learner can join with a token only at the addresses with which it was added.
-        listens = shlex.join(("--listen", address, "--peer-listen", peer_address))
+        serve = cited(
+            "coord serve",
+            ("--join", "TOKEN"),
+            ("--data-dir", "DIR"),
+            ("--listen", address),
+            ("--peer-listen", peer_address),
+        )
         _say(
             cli,
-            f"If it has no certificate, run `coord token create --node {node}`, and start it on "
-            f"its host with `coord serve --join TOKEN --data-dir DIR {listens}`. If the cluster "
-            "accepts no join tokens, create its files with `coord init --add` instead.",
+            f"If it has no certificate, run {cited('coord token create', ('--node', node))}, and "
+            f"start it on its host with {serve}. If the cluster accepts no join tokens, create "
+            "its files with `coord init --add` instead.",
         )
-    _say(cli, f"If this command times out first, finish with `coord member promote {node}`.")
+    promote = cited("coord member promote", node)
+    _say(cli, f"If this command times out first, finish with {promote}.")
     cli.out.flush()
 
 

@@ -10,6 +10,7 @@ import typer
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note, pairs
 from coord.cli.values import is_endpoint, text_argument
+from coord.common.advice import command_line
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.imports import without_collections
 from coord.common.terminal.interrupts import take_interrupts
@@ -139,7 +140,8 @@ def serve(
         raise CommandError("; ".join(error.lines), USAGE) from error
     if joins:
         name = settings.node_id
-        note(f"{name} has joined as a learner; promote it with: coord member promote {name}")
+        promote = command_line("coord member promote", name)
+        note(f"{name} has joined as a learner; promote it with: {promote}")
     raise typer.Exit(run(settings))
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from coord.cli.output import note
+from coord.common.advice import Option, command_line
 from coord.common.terminal.progress import progress_bar
 from coord.node.recovery.forks import own_files, selector_of
 from coord.node.recovery.moments import Moment, iso_time
@@ -57,7 +57,7 @@ def restorable_periods(listing: Listing) -> Iterator[dict[str, Any]]:
 
 
 def describe_history(
-    history: History, listing: Listing, out: str, options: Sequence[str]
+    history: History, listing: Listing, out: str, options: Sequence[Option]
 ) -> dict[str, Any]:
     """Describe a history, with the command that rebuilds it into `out`."""
     everything, prefix = listing.histories, listing.prefix
@@ -71,7 +71,7 @@ def describe_history(
         "node_id": manifest.node_id if manifest else "",
         "voters": manifest.voters if manifest else "",
         "from": source,
-        "command": shlex.join(["coord", "backup", "create", out, "--from", source, *options]),
+        "command": command_line("coord backup create", out, ("--from", source), *options),
         "own_files": [prefix + name for name in own_files(history, everything)],
     }
 

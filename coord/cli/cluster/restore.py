@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Output, note, utc_time
+from coord.common.advice import command_line
 
 if TYPE_CHECKING:  # imported on use, because they slow down every other command
     from coord.node.config import ServerConfig
@@ -43,7 +43,7 @@ def warn_about_owner(data_dir: Path) -> None:
     if owner := path.stat().st_uid or path.parent.stat().st_uid:
         note(
             "warning: the new files belong to root; if the node runs as another user, run: "
-            f"chown -R {owner} {shlex.quote(str(path))}"
+            + command_line("chown -R", owner, str(path))
         )
 
 

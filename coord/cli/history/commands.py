@@ -30,6 +30,7 @@ from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import HistoryStatus
+from coord.common.advice import command_line
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 
@@ -98,7 +99,8 @@ async def list_runs(
     if not page.enabled:
         note("such runs are not being recorded; see 'coord history status'")
     if page.next_before:
-        note(f"showing the newest {limit:,}; use --before {page.next_before} to see more")
+        before = command_line("", ("--before", page.next_before))
+        note(f"showing the newest {limit:,}; use {before} to see more")
     show_age(allowed)
 
 

@@ -116,8 +116,9 @@ async def export(
             for reason, skipped in cases.skipped.items():
                 note(f"skipped {skipped:,}: {reason}")
             if not count:
-                where = "get ID' shows the steps of a run" if step else "list' shows the runs"
-                raise CommandError(f"nothing to export; 'coord history {where}", REFUSED)
+                steps = "'coord history get ID' shows the steps of a run"
+                where = steps if step else "'coord history list' shows the runs"
+                raise CommandError(f"nothing to export; {where}", REFUSED)
             file.write("\n]}\n" if form is Form.EVALS else "")
     if out is not None and cli.out.is_json:
         cli.out.json({"file": str(out), "cases": count, "skipped": dict(cases.skipped)})

@@ -16,6 +16,7 @@ from coord.cli.remote import Remote
 from coord.client.holdings.paths import worktree_label
 from coord.client.holdings.sessions import HoldingSessions
 from coord.client.holdings.undoing import UndoableSessions
+from coord.common.advice import cited
 from coord.common.terminal.systems import is_posix
 from coord.embedded.repository import current_worktree
 
@@ -44,7 +45,7 @@ async def _undo(sessions: UndoableSessions) -> None:
             note(
                 f"warning: {session.name!r} may still hold or wait for what this command requested,"
                 f" for up to {duration(session.ttl_ms)}. When the cluster is available, run "
-                f"`coord session close {session.session_id}`"
+                + cited("coord session close", session.session_id)
             )
 
 

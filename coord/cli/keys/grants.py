@@ -27,6 +27,7 @@ from coord.client import (
     PermissionDeniedError,
     WaitLink,
 )
+from coord.common.advice import command_line
 from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
@@ -144,7 +145,7 @@ async def force_release(cli: Remote, name: str, token: int) -> None:
     elif run is not None:
         note(
             f"Task {run.task_id} held it, and is parked if another holder takes it before the task"
-            f" continues. See: coord task explain {run.task_id}"
+            f" continues. See: {command_line('coord task explain', run.task_id)}"
         )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import shutil
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import asdict, replace
@@ -47,6 +46,7 @@ from coord.client import (
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.transport.errors import LockNotAcquiredError
+from coord.common.advice import command_line
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
@@ -334,11 +334,13 @@ def _explanation(kind: str, found: LockExplanation, runs: dict[str, str]) -> lis
             f"and waits for {following.kind} {following.name}"
         )
     first = cycle[0]
+    release = command_line(
+        f"coord {first.kind} release", first.name, ("--token", first.fencing_token)
+    )
     return [
         *lines,
         _CYCLE_OF_RUNS if all(link.task_id for link in cycle) else _CYCLE_OF_SESSIONS,
-        f"To break it: coord {first.kind} release {shlex.quote(first.name)} "
-        f"--token {first.fencing_token}",
+        f"To break it: {release}",
     ]
 
 

@@ -28,6 +28,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument
 from coord.client import MailboxMessage
 from coord.client.mailboxes.types import SUBSCRIPTION, TOPIC_PREFIX
+from coord.common.advice import cited
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -192,7 +193,7 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
     _note_blocked({one.name.partition("/")[0]: one.blocked for one in found})
     for one in found:
         if one.paused_task_id:
-            resume = f"`coord task resume {one.paused_task_id}`"
+            resume = cited("coord task resume", one.paused_task_id)
             note(f"the agent of mailbox {one.name!a} is paused: continue it with {resume}")
 
 

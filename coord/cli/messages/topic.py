@@ -365,7 +365,7 @@ async def dead_letters(
         found = await client.topics.dead_letters(
             topic, subscription, limit=limit + 1, after_offset=after
         )
-    found = cli.cut(found, limit, lambda last: f"--after {last.offset}")
+    found = cli.cut(found, limit, lambda last: ("--after", last.offset))
     if cli.out.is_json:
         cli.out.json(
             {"dead_letters": [message_json(one) for one in found], "more": bool(cli.cut_note)}

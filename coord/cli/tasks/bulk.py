@@ -24,6 +24,7 @@ from coord.client.transport.errors import (
     FailedPreconditionError,
     InvalidArgumentError,
 )
+from coord.common.advice import command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted, os_reason
 from coord.common.textfiles import open_descriptor
@@ -149,7 +150,7 @@ class BulkSubmit:
     def _ended(self, why: str, code: int = 1, *, in_doubt: bool = False) -> CommandError:
         """Return the error, with what was submitted before it and how to go on."""
         before = f"{counted(self.submitted, 'task')} submitted so far"
-        go_on = f"continue with --from-line {self._next_line}"
+        go_on = f"continue with {command_line('', ('--from-line', self._next_line))}"
         if in_doubt and self._all_have_keys:
             go_on += ", which creates no duplicates"
         elif in_doubt:

@@ -33,6 +33,7 @@ from coord.client import (
 )
 from coord.client.diagnosis.latest import check_latest, retry_latest_batches
 from coord.client.diagnosis.locks import bulk_retry_notice
+from coord.common.advice import command_line
 from coord.common.terminal.options import whole
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
@@ -293,8 +294,8 @@ async def _run(
 
     def remedy() -> str:
         return (
-            f"at least {_runs(plan, last.changed)} {past} so far; "
-            f"to continue, repeat the command with --revision {plan.revision}"
+            f"at least {_runs(plan, last.changed)} {past} so far; to continue, "
+            f"repeat the command with {command_line('', ('--revision', plan.revision))}"
         )
 
     try:

@@ -16,6 +16,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.views import ROW, task_json, task_row
 from coord.client import Client, Deployment, KeptRelease, Task
 from coord.client.diagnosis.release_origins import Origin, read_origins
+from coord.common.advice import cited
 from coord.common.terminal.options import whole
 
 _COLUMNS: Final = (
@@ -104,7 +105,8 @@ async def retire(
     elif known.runs:
         note(
             f"runs still need release {release}, and may be parked when they wake up: use"
-            f" `coord deployment move {release} NEW`, or repeat this command with --undo"
+            f" {cited('coord deployment move', release, 'NEW')}, or repeat this command with"
+            " --undo"
         )
 
 
@@ -219,7 +221,8 @@ async def move(
     if any(one.name == source for one in releases):
         note(
             "each run moves when it next wakes up or is retried, and counts for both releases until"
-            f" then. `coord deployment runs {source}` lists those that have not moved"
+            f" then. {cited('coord deployment runs', source)} lists those that have not"
+            " moved"
         )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shlex
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,6 +22,7 @@ from coord.client import CoordError
 from coord.client.erasure.eraser import Eraser, IncompleteError
 from coord.client.erasure.planning import Plan, Selection
 from coord.client.transport.errors import UnimplementedError
+from coord.common.advice import command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
 from coord.common.threads import ITEM, WORKSPACE, Thread
@@ -242,9 +242,8 @@ def _option_for(thread: Thread) -> str:
     where = thread.adapter + ("" if thread.root == f"{thread.adapter}/" else f"@{thread.root}")
     name = f"{where}:{unquote(thread.name)}"
     if thread.adapter not in (ITEM, WORKSPACE) and name.isprintable() and ":" not in where:
-        return f"--thread {shlex.quote(name)}"
-    prefixes = [ascii(one)[1:-1] if not one.isprintable() else one for one in thread.prefixes()]
-    return " ".join(f"--prefix {shlex.quote(one)}" for one in prefixes)
+        return command_line("", ("--thread", name))
+    return command_line("", *[("--prefix", one) for one in thread.prefixes()])
 
 
 def _report(

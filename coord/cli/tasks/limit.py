@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import sys
 import time
 from contextlib import suppress
@@ -30,6 +29,7 @@ from coord.client import (
     Rate,
 )
 from coord.client.limits import LONGEST_PAUSE_MS
+from coord.common.advice import cited
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import duration
@@ -360,7 +360,8 @@ async def get(cli: Remote, name: Name, key: Key = None) -> None:
         if limit.by and not cli.out.is_json:
             with suppress(CoordError):  # an older cluster cannot list blocked keys
                 if await client.limits.keys(name, most=1, blocked=True):
-                    note(f"some keys are blocked; see `coord limit keys {name} --blocked`")
+                    keys = cited("coord limit keys", name, ("--blocked", True))
+                    note(f"some keys are blocked; see {keys}")
 
 
 @remote(app, "keys")
@@ -386,7 +387,7 @@ async def keys(
             name, most=most + 1, after=after, blocked=blocked, stale=allowed
         )
     show_age(allowed)
-    found = cli.cut(found, most, lambda last: f"--after {shlex.quote(last.key)}")
+    found = cli.cut(found, most, lambda last: ("--after", last.key))
     if cli.out.is_json:
         cli.out.json({"keys": [asdict(one) for one in found], **cli.more_json, **age_json(allowed)})
         return

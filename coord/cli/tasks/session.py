@@ -50,7 +50,7 @@ async def list_sessions(
         sessions = await client.sessions.list(
             kind=kind, limit=limit + 1, after=after, stale=allowed
         )
-    sessions = cli.cut(sessions, limit, lambda last: f"--after {last.session_id}")
+    sessions = cli.cut(sessions, limit, lambda last: ("--after", last.session_id))
     if cli.out.is_json:
         cli.out.json(
             {

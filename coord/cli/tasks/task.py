@@ -189,7 +189,7 @@ async def list_tasks(
             stale=allowed,
         )
         counts_lost = await counts_lost_leases(client, tasks)
-    tasks = cli.cut(tasks, limit, lambda last: f"--after {last.task_id}")
+    tasks = cli.cut(tasks, limit, lambda last: ("--after", last.task_id))
     if cli.out.is_json:
         cli.out.json(
             {"tasks": [task_json(task) for task in tasks], **cli.more_json, **age_json(allowed)}

@@ -12,6 +12,7 @@ from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
+from coord.common.advice import cited
 from coord.common.remedies import remedy_for
 from coord.common.terminal.text import duration, gist
 
@@ -107,7 +108,8 @@ def _advice(task: Task) -> str:
     if task.parked.startswith(CHANGED_REASON):
         return remedy_for(task.task_id, task.parked.removeprefix(CHANGED_REASON))
     is_stopped = task.parked or task.state is TaskState.DEAD
-    return f"`coord task explain {task.task_id}` shows how to recover it" if is_stopped else ""
+    explain = cited("coord task explain", task.task_id)
+    return f"{explain} shows how to recover it" if is_stopped else ""
 
 
 def task_facts(

@@ -13,6 +13,7 @@ from coord.cli.tasks.views import state_name, task_json
 from coord.client import Client, Task, TaskState
 from coord.client.tasks.replaced import wait_latest
 from coord.client.transport.errors import CoordError, DefiniteError, NoLeaderError, UnavailableError
+from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.text import counted, duration, gist
 
 LONGEST_WAIT_MS = 366 * 86_400_000
@@ -46,8 +47,8 @@ async def wait_for(
 
 
 def how_to_go_on(task_ids: Sequence[str]) -> str:
-    named = " ".join(task_ids[:20]) + (" ..." if len(task_ids) > 20 else "")
-    return f"run 'coord task wait {named}' to keep waiting"
+    named = [*task_ids[:20], "..."] if len(task_ids) > 20 else task_ids
+    return f"run {in_quotes(command_line('coord task wait', *named))} to keep waiting"
 
 
 def report_end(cli: Remote, task: Task, wait_ms: int | None) -> None:

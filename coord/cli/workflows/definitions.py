@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import shlex
 from typing import Annotated, Any, Final
 
 import typer
@@ -71,7 +70,7 @@ async def list_definitions(
     """List the latest version of each definition."""
     async with cli.client() as client:
         found = await client.workflows.list_definitions(limit + 1, after)
-    found = cli.cut(found, limit, lambda last: f"--after {shlex.quote(last.name)}")
+    found = cli.cut(found, limit, lambda last: ("--after", last.name))
     if cli.out.is_json:
         cli.out.json({"definitions": [_json(one) for one in found], **cli.more_json})
     else:

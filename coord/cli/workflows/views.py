@@ -18,6 +18,7 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.text import counted, duration, gist
 
 _ENDS: Final = {
@@ -112,7 +113,8 @@ def workflow_facts(workflow: Workflow) -> dict[str, object]:
     ended = f"{workflow.nodes_ended} of {workflow.node_count} ended"
     result = bytes_cell(workflow.result)
     if workflow.has_results:
-        result = f"a list: see 'coord workflow results {workflow.workflow_id}'"
+        results = command_line("coord workflow results", workflow.workflow_id)
+        result = f"a list: see {in_quotes(results)}"
     if workflow.no_result:
         result = f"none: {workflow.no_result}"
     return {

@@ -12,6 +12,7 @@ from coord.cli.remote import Remote
 from coord.cli.workflows.options import WorkflowId
 from coord.cli.workflows.views import about, check_completed, progress_text, whole_json
 from coord.client import NodeState, Workflow, WorkflowNode
+from coord.common.advice import command_line, in_quotes
 
 _TENTHS = 10
 
@@ -26,10 +27,8 @@ async def watch(cli: Remote, workflow_id: WorkflowId) -> None:
         try:
             workflow = await _show(cli, changes)
         except asyncio.CancelledError:
-            note(
-                "the workflow is still running; watch it again with 'coord workflow watch "
-                f"{workflow_id}'"
-            )
+            again = in_quotes(command_line("coord workflow watch", workflow_id))
+            note(f"the workflow is still running; watch it again with {again}")
             raise
     check_completed(workflow)
 

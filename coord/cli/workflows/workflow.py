@@ -51,6 +51,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.client.diagnosis.runs import read_run
+from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.options import whole
 
 STATES = tuple(str(state) for state in WorkflowState if state)
@@ -122,7 +123,8 @@ async def start(
         )
         if wait:
             name = started.workflow_id
-            note(f"{name} started; follow it with 'coord workflow watch {name}'")
+            follow = in_quotes(command_line("coord workflow watch", name))
+            note(f"{name} started; follow it with {follow}")
             await client.workflows.wait(name)
             _report_end(cli, await client.workflows.get(name))
             return
@@ -207,7 +209,7 @@ async def list_workflows(
             before=before,
             stale=allowed,
         )
-    found = cli.cut(found, limit, lambda last: f"--before {last.create_revision}")
+    found = cli.cut(found, limit, lambda last: ("--before", last.create_revision))
     if cli.out.is_json:
         cli.out.json(
             {
@@ -317,7 +319,7 @@ async def history(
     """Show a workflow's events, oldest first."""
     async with cli.client() as client:
         events = await client.workflows.history(workflow_id, after=after, limit=limit + 1)
-    events = cli.cut(events, limit, lambda last: f"--after {last.number}")
+    events = cli.cut(events, limit, lambda last: ("--after", last.number))
     if cli.out.is_json:
         cli.out.json({"events": [event_json(event) for event in events], **cli.more_json})
     else:

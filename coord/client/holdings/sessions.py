@@ -16,6 +16,7 @@ from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import PermissionDeniedError, SessionExpiredError
 from coord.client.types import SessionInfo
 from coord.common import clock
+from coord.common.advice import cited
 from coord.embedded.directory import directory_of
 from coord.embedded.owners import Owner
 from coord.pb import common_pb2, session_pb2
@@ -100,7 +101,7 @@ class HoldingSessions:
         if session := await find_session(self.client, session_id):
             raise PermissionDeniedError(
                 f"what {session.name!r} holds belongs to another user. Use that user's credentials,"
-                f" or have an administrator run `coord session close {session_id}`",
+                f" or have an administrator run {cited('coord session close', session_id)}",
                 "PERMISSION_DENIED",
             ) from None
 

@@ -3,13 +3,13 @@ Everything else about ownership is the same for all of them."""
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 from typing import Final
 
 from coord.client import Client, NotFoundError, Schedule, SubscriptionInfo, TopicInfo
 from coord.client.owned.records import Owner
+from coord.common.advice import cited
 
 SUBSCRIBER_ACK_WAIT_MS: Final = 10_000
 _MAX_LISTED: Final = 2_000
@@ -79,7 +79,7 @@ class _Subscriptions(Kind):
         return f"subscription {name!r} of topic {scope!r}"
 
     def deletion(self, scope: str, name: str) -> str:
-        return f"`coord topic unsubscribe {shlex.join([scope, name])}`"
+        return cited("coord topic unsubscribe", scope, name)
 
 
 class _Schedules(Kind):
@@ -108,7 +108,7 @@ class _Schedules(Kind):
         return self._owner("", one.name, function, one.task.queue)
 
     def deletion(self, scope: str, name: str) -> str:
-        return f"`coord schedule delete {shlex.quote(name)}`"
+        return cited("coord schedule delete", name)
 
 
 class _Chats(Kind):
@@ -140,8 +140,8 @@ class _Chats(Kind):
         return self._owner("", name, function if queue else "", queue)
 
     def deletion(self, scope: str, name: str) -> str:
-        prefix = shlex.quote(f"chat/{name}/")
-        return f"`coord topic delete` for each topic of `coord topic list {prefix}`"
+        topics = cited("coord topic list", f"chat/{name}/")
+        return f"`coord topic delete` for each topic of {topics}"
 
 
 class _Receipts(Kind):
@@ -173,7 +173,7 @@ class _Receipts(Kind):
         return self._owner(scope, name)
 
     def deletion(self, scope: str, name: str) -> str:
-        return f"`coord topic delete {shlex.quote(f'webhook/{name}')}`"
+        return cited("coord topic delete", f"webhook/{name}")
 
 
 SUBSCRIPTION: Final = _Subscriptions()

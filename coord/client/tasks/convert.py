@@ -17,6 +17,7 @@ from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
+from coord.common.advice import cited
 from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
 from coord.pb import task_pb2 as pb
@@ -200,7 +201,7 @@ def result_of(task: Task) -> bytes:
 
 def with_parking(message: str, task: Task) -> str:
     """Put the obstacle and the remedy of a parked task before the message of a timeout."""
-    remedy = f"`coord task explain {task.task_id}` shows how to recover it"
+    remedy = f"{cited('coord task explain', task.task_id)} shows how to recover it"
     obstacle = task.parked and f"task {task.task_id} is parked: {task.parked}. {remedy}; "
     return obstacle + message
 

@@ -25,6 +25,7 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
 from coord.client.transport.retry import Deadline
 from coord.client.types import Task, TaskState
+from coord.common.advice import cited
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
 
@@ -38,7 +39,7 @@ _POLL_S: Final = 0.1
 # The cluster delivers these once, so a rerun keeps them.
 _DELIVERED_ONCE: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:")
 _TEXTS: Final = {
-    "state": "it is not parked; `coord task explain {0}` shows its state",
+    "state": "it is not parked; {explain} shows its state",
     "payload": "it is parked because its payload does not fit the handler; roll back, or deploy a"
     " handler that accepts the payload",
     "no_note": "its worker could not record what has changed; roll back, or cancel the task",
@@ -124,7 +125,8 @@ def _is_rejection(entry: JournalEntry) -> bool:
 
 
 def _unresolvable(task_id: str, why: str) -> FailedPreconditionError:
-    text = f"task {task_id} cannot be resolved: {_TEXTS[why].format(task_id)}"
+    cause = _TEXTS[why].format(explain=cited("coord task explain", task_id))
+    text = f"task {task_id} cannot be resolved: {cause}"
     return FailedPreconditionError(
         text, "TASK_NOT_RESOLVABLE", metadata={"task_id": task_id, "why": why}
     )

@@ -1,7 +1,8 @@
 """Tables that fit. Nothing is cut in a pipe, and nothing breaks in a narrow terminal.
 
 In a terminal, the columns that can wrap become narrower first. Then the columns that matter least
-are left out, and a line below the table says so."""
+are left out, and a line below the table says so. A property that proposes a command is left for the
+terminal to wrap, because a line break would end the command when it is pasted."""
 
 from __future__ import annotations
 
@@ -12,6 +13,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
+from coord.common.advice import has_command
 from coord.common.escapes import escape_text
 from coord.common.terminal.text import printable, printable_lines
 
@@ -48,12 +50,14 @@ class Printer:
         if width is None and self.console.file.isatty():
             width = self.console.width
         self.width = width
+        self.has_proposed = False  # whether a line has named a command
 
     def line(self, text: str | Text) -> None:
         """Print one line, however long it is."""
         shown = Text(printable(text)) if isinstance(text, str) else text
         if escape_text(shown.plain) != shown.plain:
             shown = Text(escape_text(shown.plain), style=shown.style)
+        self.has_proposed |= has_command(shown.plain)
         if self.console.is_terminal:
             self.console.print(shown, soft_wrap=True)
         else:
@@ -100,7 +104,11 @@ class Printer:
         if self.width is None:
             return texts
         width = max(NARROWEST_WRAP, self.width - indent - len(GAP))
-        return [line for text in texts for line in self._wrapped(text, width)]
+        return [
+            line
+            for text in texts
+            for line in ([text] if has_command(text.plain) else self._wrapped(text, width))
+        ]
 
     def _row(self, cells: Sequence[Text], widths: Sequence[int]) -> None:
         wrapped = [

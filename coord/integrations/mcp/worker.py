@@ -22,6 +22,7 @@ from coord.client.holdings.listing import list_holdings, rounded
 from coord.client.holdings.lock_sets import BusyLockError
 from coord.client.holdings.paths import repository_paths
 from coord.client.holdings.sessions import checked_holder
+from coord.common.advice import command_line
 from coord.integrations.mcp.keeper import Keeper
 from coord.integrations.mcp.tools import (
     AnyJson,
@@ -135,7 +136,8 @@ class _Tools:
         reply: Json = {"task": task.task_id, "handle": str(found.handle), "attempt": task.attempt}
         reply |= ({"type": task.type} if task.type else {}) | _shown("payload", task.payload)
         if "payload_start" in reply:
-            reply["whole_payload"] = f"run: coord task get {task.task_id} -o json"
+            get = command_line("coord task get", task.task_id, ("-o", "json"))
+            reply["whole_payload"] = f"run: {get}"
         if found.repeated:
             reply["note"] = (
                 f"{holder!r} already held this task. If you did not claim it, another assistant has"

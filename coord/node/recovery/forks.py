@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from coord.common.advice import command_line
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.histories import History
 from coord.storage.backup.listing import Listing
@@ -24,7 +25,8 @@ class SeveralHistoriesError(BackupError):
             else f"{source} has the backups of several clusters"
         )
         choices = [listing.prefix + selector_of(one, listing.histories) for one in histories]
-        super().__init__(f"{self.cause}; pass --from {' or --from '.join(choices)}")
+        options = " or ".join(command_line("", ("--from", one)) for one in choices)
+        super().__init__(f"{self.cause}; pass {options}")
 
 
 def own_files(history: History, everything: Sequence[History]) -> list[str]:

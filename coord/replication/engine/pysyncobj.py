@@ -26,6 +26,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
+from coord.common.advice import command_line
 from coord.common.records import dataclass
 from coord.replication.engine.log import EngineLog
 from coord.replication.entry_kinds import MEMBERS, NO_OP, REGULAR
@@ -157,7 +158,7 @@ def check_engine() -> None:
     if VERSION != PROVED_VERSION:
         raise EngineVersionError(
             f"PySyncObj {VERSION} is installed, but only {PROVED_VERSION} is supported; install it "
-            f"with: pip install pysyncobj=={PROVED_VERSION}"
+            f"with: {command_line('pip install', 'pysyncobj==' + PROVED_VERSION)}"
         )
     missing = [name for name in _METHODS if not hasattr(SyncObj, _mangled(name))]
     missing += [name for name in _MODULE_NAMES if not hasattr(library, name)]

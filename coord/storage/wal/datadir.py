@@ -225,10 +225,11 @@ def _read_identity(fs: FileSystem, path: str) -> Identity:
 
 
 def _check_finished(fs: FileSystem, path: str) -> None:
-    for name, command in ((RESTORING_NAME, "backup restore"), (RECOVERING_NAME, "recover")):
+    commands = {RESTORING_NAME: "coord backup restore", RECOVERING_NAME: "coord recover"}
+    for name, command in commands.items():
         if file_exists(fs, f"{path}/{name}"):
             raise DataDirectoryError(
-                f"data directory {path} is incomplete because 'coord {command}' was interrupted; "
+                f"data directory {path} is incomplete because '{command}' was interrupted; "
                 "run that command again"
             )
 

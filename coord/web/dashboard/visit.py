@@ -14,6 +14,7 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 
 from coord.client import CallerIdentity, Client
+from coord.common.advice import Option, command_line
 from coord.web.callers import check_anonymous_json
 from coord.web.context import web_of
 from coord.web.dashboard.forms import MAX_FIELDS, parse_form
@@ -98,6 +99,11 @@ class Visit:
         if self.namespace != self.settings.namespace:
             query = {"namespace": self.namespace, **query}
         return self.exact_url(page, {k: v for k, v in query.items() if v not in (None, "")})
+
+    def command(self, program: str, *arguments: str | int | Option) -> str:
+        """Return a command for a terminal, which acts in the current namespace."""
+        variables = {"COORD_NAMESPACE": self.namespace} if self.namespace else {}
+        return command_line(program, *arguments, environment=variables)
 
     def exact_url(self, page: str, query: Mapping[str, object]) -> str:
         """Return the URL of a page or action with exactly these fields."""

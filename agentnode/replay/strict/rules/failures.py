@@ -28,6 +28,7 @@ from agentnode.replay.strict.effects import EffectKeys
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.records import name_and_data
 from agentnode.replay.strict.rules.parking import StrictParking
+from coord.common.advice import cited
 
 _OUTLAST_S: Final = 300  # how long a failed attempt waits for its running steps
 _FINAL: Final = (
@@ -35,7 +36,7 @@ _FINAL: Final = (
     " a lock after it, so a retry would only replay it. To try the step again before the handler"
     " sees a failure, put it in"
     " `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
-    " `coord task retry {task} --from STEP`."
+    " {retry}."
 )
 
 
@@ -187,5 +188,7 @@ class StrictFailures(Failures):
         assert slot.failure is not None
         name, _ = name_and_data(slot.address)
         call, task_id = f"{slot.address.kind} {name!r}", self._run.held.claim.task_id
-        text = _FINAL.format(call=call, task=task_id)
+        text = _FINAL.format(
+            call=call, retry=cited("coord task retry", task_id, ("--from", "STEP"))
+        )
         return f"{bounded(error, 7_000)}\n{text}"

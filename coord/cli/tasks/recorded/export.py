@@ -13,6 +13,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note, raw
 from coord.cli.remote import Remote
 from coord.client.files.commits import is_commit
+from coord.common.advice import cited
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, os_reason
 
@@ -45,7 +46,8 @@ async def export(
     except RecordingError as error:
         raise CommandError(f"cannot export {task_id}: {error}") from None
     if any(map(is_commit, recording.journal)):
-        note(f"the export has no workspace files: `coord task files {task_id} DIR` writes them")
+        files = cited("coord task files", task_id, "DIR")
+        note(f"the export has no workspace files: {files} writes them")
     if out == "-":
         raw(data)
         return

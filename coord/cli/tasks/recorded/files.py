@@ -13,6 +13,7 @@ from coord.cli.remote import Remote
 from coord.client.files.errors import FilesError, gone
 from coord.client.journal_types import is_discarded
 from coord.client.runs.reading import WholeRun, read_run
+from coord.common.advice import cited
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -86,9 +87,9 @@ def _chosen(run: WholeRun, names: list[str], wanted: str | None) -> str:
 
 
 def _at(run: WholeRun, number: int) -> int:
-    remedy = f"`coord task journal {run.task_id}` lists the entries"
+    remedy = f"{cited('coord task journal', run.task_id)} lists the entries"
     if run.state == "completed":
-        remedy = f"`coord history get {run.task_id}` lists the entries"
+        remedy = f"{cited('coord history get', run.task_id)} lists the entries"
     if number > len(run.journal):
         raise CommandError(f"task {run.task_id} has no entry {number}: {remedy}")
     if is_discarded(run.journal[number - 1]):

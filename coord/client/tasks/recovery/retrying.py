@@ -27,6 +27,7 @@ from coord.client.types import Task, TaskState
 from coord.client.workflow_types import Workflow, WorkflowState
 from coord.client.workflows.recovery import after_cleanup
 from coord.client.workflows.workflows import Workflows
+from coord.common.advice import cited
 from coord.pb import journal_pb2, task_pb2
 
 RETRY_TASK = ClientMethod(
@@ -70,7 +71,7 @@ async def check_workflow(workflows: Workflows, task: Task, timeout_ms: Duration 
     if flow.state is WorkflowState.COMPLETED or (
         flow.state is WorkflowState.CANCELLED and not flow.parent_id
     ):
-        why = f"its workflow is {flow.state}. Use `coord workflow fork {flow.workflow_id}`"
+        why = f"its workflow is {flow.state}. Use {cited('coord workflow fork', flow.workflow_id)}"
         raise _refusal(task.task_id, "workflow", why)
 
 
@@ -97,7 +98,7 @@ class StepRetry:
             what = "does not exist" if entry is None else "is not a step that can run again"
             raise InvalidArgumentError(
                 f"entry {number} of task {task_id} {what}: choose a step from"
-                f" `coord task journal {task_id}`",
+                f" {cited('coord task journal', task_id)}",
                 "INVALID_ARGUMENT",
             )
         if rewinding.is_before_checkpoint(entry, task.checkpoint):
@@ -196,9 +197,9 @@ class StepRetry:
 
 def _instead(task: Task, number: int) -> str:
     if task.state is TaskState.COMPLETED:
-        return f"Use `coord task fork {task.task_id} --after {max(0, number - 1)}`"
+        return f"Use {cited('coord task fork', task.task_id, ('--after', max(0, number - 1)))}"
     if task.parked:
-        return f"Use `coord task resolve {task.task_id} --rerun`"
+        return f"Use {cited('coord task resolve', task.task_id, ('--rerun', True))}"
     return "Cancel it first, or wait until it is dead"
 
 
