@@ -14,6 +14,7 @@ from chaos.report.matrix_plot import in_order, matrix_plot
 from chaos.report.pieces import badge, figure_row, milliseconds, page, section, table, words
 from chaos.report.png import can_draw, draw
 from chaos.run.matrix import CellResult, load, worst_per_cell
+from coord.common.advice import cited
 
 Grid = Mapping[tuple[str, str], CellResult]
 PICTURE = "matrix.png"
@@ -133,7 +134,7 @@ def _document(results: Sequence[CellResult], picture: str) -> str:
 
 def _how_to_repeat(results: Sequence[CellResult]) -> list[str]:
     durations = sorted({result.cell.duration_s for result in results})
-    seconds = " or ".join(f"`--duration {one:g}`" for one in durations)
+    seconds = " or ".join(cited("", ("--duration", f"{one:g}")) for one in durations)
     return [
         "Each cell holds the verdict and the seed of a run. `chaos run --quiet 0.5:2` with "
         f"{seconds} and its nodes, network, nemesis, workloads and seed repeats it.",
