@@ -88,7 +88,7 @@ def _word(value: str | int) -> str:
         word = "'" + text.replace("'", "'\\''") + "'"
     else:
         try:
-            word = "$'" + "".join(map(_escaped, text)) + "'"
+            word = "$'" + "".join(map(_escaped, text)).replace("  ", " \\040") + "'"
         except UnicodeEncodeError:  # a surrogate that stands for no byte of a file's name
             return PLACEHOLDER
     return word if len(word) <= MAX_WORD_CHARS else PLACEHOLDER
@@ -97,6 +97,6 @@ def _word(value: str | int) -> str:
 def _escaped(character: str) -> str:
     """Return a character for use in $'...'. A quote is never written as \\', because a shell that
     lacks this syntax would run the rest of the name."""
-    if character.isprintable() and character not in " `'\\":
+    if character.isprintable() and character not in "`'\\":
         return character
     return "".join([f"\\{byte:03o}" for byte in character.encode(errors="surrogateescape")])

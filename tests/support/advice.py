@@ -21,6 +21,7 @@ _PRELUDE = r"""
 show() { printf '%s\0' "$#" "$COORD_NAMESPACE" "$@"; }
 coord() { show coord "$@"; }
 agentnode() { show agentnode "$@"; }
+chaos() { show chaos "$@"; }
 [ -z "$BASH_VERSION" ] || set -o history -o histexpand
 """
 

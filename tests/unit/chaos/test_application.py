@@ -151,7 +151,7 @@ def test_only_checks_that_ran_are_listed(record: RunRecord) -> None:
 
 
 def test_the_replay_line_has_the_commands(record: RunRecord) -> None:
-    words = shlex.split(replay_line(replace(record.options, hold_s=(3, 4), drain_s=5)))
+    (words,) = pasted([replay_line(replace(record.options, hold_s=(3, 4), drain_s=5))])
     assert words[10:] == [
         *("--hold", "3:4", "--worker", WORKER, "--load", "load", "--check", "check"),
         *("--replicas", "1", "--drain", "5"),
