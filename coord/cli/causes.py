@@ -110,7 +110,8 @@ async def _redrive(client: Client, failure: Failure) -> str:
         return f"nothing: {top.task_id} has no dead letters left, so a retry would not run it"
     if failure.commands or _REPEAT_EFFECTS not in (await client.tasks.explain(top.task_id)).summary:
         return ""
-    mailbox, offsets = top.labels[MAILBOX_LABEL], [("--offset", str(one)) for one in dead or ["N"]]
+    mailbox = top.labels[MAILBOX_LABEL]
+    offsets = [("--offset", str(one)) for one in dead or ()] or [("--offset", "N")]
     redrive = command_line("coord mailbox redrive", mailbox, *offsets, ("--repeat-effects", True))
     discard = command_line("coord mailbox discard", mailbox, *offsets)
     return (

@@ -99,8 +99,8 @@ async def list_runs(
     if not page.enabled:
         note("such runs are not being recorded; see 'coord history status'")
     if page.next_before:
-        before = command_line("", ("--before", page.next_before))
-        note(f"showing the newest {limit:,}; use {before} to see more")
+        option = command_line("", ("--before", page.next_before))
+        note(f"showing the newest {limit:,}; use {option} to see more")
     show_age(allowed)
 
 

@@ -27,6 +27,7 @@ from chaos.run.schedule import parse_specs, plan
 from chaos.run.settle import CheckedAfter
 from chaos.run.survey import Activity, Leftovers
 from chaos.testbed.workers import WorkerExit
+from tests.support.advice import pasted
 
 S = 1_000_000_000
 WORKER = "node 'w.js' <in \x1b[2J"
