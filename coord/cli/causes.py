@@ -112,7 +112,8 @@ async def _redrive(client: Client, failure: Failure) -> str:
         or (await client.tasks.explain(top.task_id)).lead.remedy != "REDRIVE_MAILBOX"
     ):
         return ""
-    mailbox, offsets = top.labels[MAILBOX_LABEL], [("--offset", str(one)) for one in dead or ["N"]]
+    mailbox = top.labels[MAILBOX_LABEL]
+    offsets = [("--offset", str(one)) for one in dead or ()] or [("--offset", "N")]
     redrive = command_line("coord mailbox redrive", mailbox, *offsets, ("--repeat-effects", True))
     discard = command_line("coord mailbox discard", mailbox, *offsets)
     return (

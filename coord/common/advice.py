@@ -60,6 +60,16 @@ def cited(program: str, *arguments: str | int | Option) -> str:
     return f"`{command_line(program, *arguments)}`"
 
 
+def export_line(variable: str, value: str) -> str:
+    """Return the command that sets an environment variable in the reader's shell."""
+    return f"export {variable}={_word(value)}"
+
+
+def has_command(text: str) -> bool:
+    """Return whether a text seems to propose a command. Use this only to show a reminder."""
+    return any(f"{before}coord " in text for before in ("`", "'", ": ", "with "))
+
+
 def in_quotes(line: str) -> str:
     """Return a command between single quotes, or between backticks if it has quotes of its own.
     Pasted with the outer quotes, its names would otherwise be unquoted."""
@@ -78,7 +88,7 @@ def _word(value: str | int) -> str:
         word = "'" + text.replace("'", "'\\''") + "'"
     else:
         try:
-            word = "$'" + "".join(map(_escaped, text)) + "'"
+            word = "$'" + "".join(map(_escaped, text)).replace("  ", " \\040") + "'"
         except UnicodeEncodeError:  # a surrogate that stands for no byte of a file's name
             return PLACEHOLDER
     return word if len(word) <= MAX_WORD_CHARS else PLACEHOLDER
@@ -87,6 +97,6 @@ def _word(value: str | int) -> str:
 def _escaped(character: str) -> str:
     """Return a character for use in $'...'. A quote is never written as \\', because a shell that
     lacks this syntax would run the rest of the name."""
-    if character.isprintable() and character not in " `'\\":
+    if character.isprintable() and character not in "`'\\":
         return character
     return "".join([f"\\{byte:03o}" for byte in character.encode(errors="surrogateescape")])

@@ -12,6 +12,7 @@ from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
+from coord.common.advice import cited
 from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 
@@ -109,7 +110,8 @@ def _advice(task: Task) -> str:
     if task.return_cause in OF_REPLAY:
         return remedy_for(task.task_id, task.return_cause)
     is_stopped = task.parked or task.state is TaskState.DEAD
-    return f"`coord task explain {task.task_id}` shows how to recover it" if is_stopped else ""
+    explain = cited("coord task explain", task.task_id)
+    return f"{explain} shows how to recover it" if is_stopped else ""
 
 
 def task_facts(

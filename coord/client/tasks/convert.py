@@ -18,6 +18,7 @@ from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
 from coord.common import released_messages
+from coord.common.advice import cited
 from coord.common.causes import Lead, ReturnCause
 from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
@@ -213,7 +214,7 @@ def result_of(task: Task) -> bytes:
 
 def with_parking(message: str, task: Task) -> str:
     """Put the obstacle and the remedy of a parked task before the message of a timeout."""
-    remedy = f"`coord task explain {task.task_id}` shows how to recover it"
+    remedy = f"{cited('coord task explain', task.task_id)} shows how to recover it"
     reason = released_messages.shown_reason(task.parked, task.return_cause)
     obstacle = reason and f"task {task.task_id} is parked: {reason}. {remedy}; "
     return obstacle + message
