@@ -224,7 +224,7 @@ def exception_types(error: str) -> list[str]:
 
 def is_final_failure(error: str, task_id: str) -> bool:
     """Return whether a handler has answered a step's failure, so a plain retry replays it."""
-    return f"`coord task retry {task_id} --from" in error
+    return task_id in re.findall(r"`coord task retry (t\d+) --from", error)
 
 
 def used_closed_client(error: str) -> bool:

@@ -49,6 +49,7 @@ WORDING = {
     "agentnode.offline.text": "check_text",
     "coord.cli.workflows.views": "check_completed",
     "coord.client.transport.roots": "naming_proxy",
+    "coord.common.advice": "has_command",
     "coord.core.base.sentences": "_shown_message",
     "coord.core.explain.task": "_shortened",
     "coord.core.workflows.queries.reasons": "reason_text",

@@ -1535,6 +1535,9 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
     first += DECLARER_FIELDS
+    returned = task_pb2.ReleaseRequest(header=HEADER)
+    returned.items.add(task_id="t1", fencing_token=2, cause="PAYLOAD")
+    first += [(K.RELEASE_TASKS, returned, ReleaseTasks([ReleaseItem("t1", 2, cause="PAYLOAD")]))]
     coded = task_type_pb2.DeclareTaskTypesRequest(header=HEADER, queue="q", code="c")
     coded.types.add(name="t", definition="m:t@1")
     defined = declared.TaskType("t", TaskSpec("", b""), definition="m:t@1")

@@ -253,10 +253,16 @@ def _outcome_lines(item: ItemOutcome) -> list[str]:
     return [f"ok {TaskState(item.state).name} revision={item.revision}"]
 
 
+# These repeat the messages for programs, and the scenarios of releases lack them.
+_CODES = frozenset({"error_cause", "return_cause", "lead"})
+
+
 def _fields(value: Any) -> str:
     """Fields of a named tuple that say something, in order."""
     texts = []
     for key, field in zip(value._fields, value, strict=True):
+        if key in _CODES:
+            continue
         if isinstance(field, TaskState):
             texts.append(f"{key}={field.name}")
         elif isinstance(field, TaskSpec):

@@ -127,6 +127,7 @@ def release_tasks(d):
         {"restart": {"state": d.value()}},
         {"reason": d.one(STAYS, UNUSABLE)},
         {"reason": d.one(CHANGED, CHANGED, "payload"), "rejected_by": d.word()},
+        {"reason": "why", "rejected_by": d.word(), "cause": d.one("LOST_LOCK", "PAYLOAD")},
     )
     return {"items": [d.lease(noted + agents) | how]}
 

@@ -18,7 +18,7 @@ from coord.client.tasks.parked import (
     parked_tasks,
     reason_text,
 )
-from coord.common.causes import ReturnCause
+from coord.common.causes import NOT_CAUSED_BY_CODE
 from coord.web.dashboard import formats
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -54,7 +54,7 @@ async def review(visit: Visit) -> dict[str, object]:
             for how in ("keep", "rerun")
             if any(can_help(one, rerun=how == "rerun", is_named=not changes[1:]) for one in changes)
         ],
-        "has_lost_locks": any(one.cause == ReturnCause.LOST_LOCK for one in changes),
+        "rollback_helps": all(one.cause not in NOT_CAUSED_BY_CODE for one in changes),
         "amount": formats.counted(len(changes), "task"),
         "reviewed": " ".join(f"{one.task_id}:{one.note}" for one in changes),
         "excluded": [str(error) for error in excluded.values()],

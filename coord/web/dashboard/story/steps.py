@@ -29,7 +29,7 @@ _LOCK_REFUSED: Final = re.compile(r"lock (\d+) refused")
 _NOTES: Final = {
     "failed": ("failed", "bad"),
     "cancelled": ("cancelled", "idle"),
-    "parked": ("replay differs", "bad"),
+    "parked": ("parked", "bad"),
     "resolved": ("by an operator", "wait"),
     "discarded": ("discarded", "idle"),
     "fetch": ("", "ok"),
