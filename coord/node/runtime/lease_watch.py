@@ -35,7 +35,7 @@ class Lost(NamedTuple):
     fencing_token: int
     state: int
     reason: str
-    cause: str = REPORTED
+    cause: str = ""
 
 
 class Ending(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -114,7 +115,7 @@ def test_tasks_hold_the_cause_and_show_the_same_error(twins: Twins) -> None:
         text = repr(answer)
         for shown, stored in rewordings.items():
             text = text.replace(shown, stored)
-        return text
+        return re.sub(r"error_cause='\w+'", "error_cause='REPORTED'", text)  # only text is stored
 
     assert repr(list_tasks(before, limit=1_000)) == as_stored(list_tasks(after, limit=1_000))
     assert {task.last_error for task in with_cause} == {""}

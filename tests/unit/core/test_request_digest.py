@@ -37,6 +37,7 @@ from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.core.tasks.attempts.spending import Charges
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.match import MatchTasks
+from coord.core.tasks.commands.reports import ReleaseItem
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
@@ -98,6 +99,7 @@ digest_of = REGISTRY.digest_of
 MAY_CHANGE = {
     (JournalItem, "marks"),  # nodes below level 10 do not see them
     (JournalItem, "input"),  # the leader drops it if there is no space
+    (ReleaseItem, "cause"),  # a repetition may arrive after the level was raised to 14
     (AcquireLock, "wait_ms"),
     (Fetch, "wait_ms"),
     (JoinLock, "wait_ms"),
