@@ -147,13 +147,13 @@ _UNBLOCKING: Final = {
 
 def lead_in(text: str) -> Lead:
     """Return what the explanation of a task, a workflow or a workflow's node points to."""
-    holder = r"(?:its child|is held by|\(running:|its parent|its ancestor) (t\d+)(?! is paused)"
-    task = re.search(holder, text)
+    task = re.search(r"(?:is held by|\(running:) (t\d+)|(t\d+) holds the concurrency key", text)
+    task = re.search(r"its child (t\d+) cannot start", text) or task
     workflow = re.search(f"(?:held by workflow|waiting for workflow|including) {_QUOTED}", text)
-    signal = re.search(f"waiting for the signal {_QUOTED}", text)
+    signal = re.match(f"it is waiting for the signal {_QUOTED}", text)
     moves = re.findall(rf"`coord deployment move \w+ NEW [^`]*`|{RETRY_LATEST}", text)
     return Lead(
-        task[1] if task else "",
+        (task[1] or task[2]) if task else "",
         _unquoted(workflow),
         _unquoted(signal),
         next((remedy for phrase, remedy in _REMEDIES.items() if phrase in text), ""),
