@@ -11,6 +11,7 @@ from agentnode.replay.execution.branches import Origin
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.slots import Recorded, Slot
 from agentnode.replay.journal.store import OnWritten, Written
+from coord.common.causes import ReturnCause
 
 
 class RunLocks(Protocol):
@@ -25,7 +26,7 @@ class RunLocks(Protocol):
 
     def outdated(
         self, call: Call, recorded: Recorded
-    ) -> tuple[str, JournalEntry | None] | None: ...
+    ) -> tuple[str, JournalEntry | None, ReturnCause] | None: ...
 
     def obstacle(self, *, may_block: bool = False, call: Call | None = None) -> Any: ...
 

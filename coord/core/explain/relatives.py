@@ -98,8 +98,8 @@ def held_by_ancestors(
         who = "its ancestor" if depth else "its parent"
         who += f" {above.task_id}" if sees(caller, above.queue) else ""
         if key and _holds_key(above, task, key):
-            one = _blocker(task, "concurrency", "concurrency key", key, who)
-            found.append(one._replace(holder=above.task_id if sees(caller, above.queue) else ""))
+            by_key = _blocker(task, "concurrency", "concurrency key", key, who)
+            found.append(by_key._replace(holder=above.task_id if sees(caller, above.queue) else ""))
         held = [name for name, _ in held_limits(above)] if above.state is CLAIMED else []
         for one in full:
             name = one.limit.name

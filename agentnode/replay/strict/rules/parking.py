@@ -177,7 +177,7 @@ class StrictParking(Parking):
             key = f"{PARKED_KEY}{self._run.held.claim.fencing_token}"
             claim = self._run.held.claim  # with a usable release, the run does not park yet
             is_final = claim.is_behind and change.cause is ReturnCause.LOST_LOCK
-            is_final = is_final or claim.release_problem or not claim.release
+            is_final = is_final or bool(claim.release_problem) or not claim.release
             if note != self.gate.past.parked and is_final:
                 await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
             return Unhandled(bounded(change.reason), cause=change.cause)

@@ -124,7 +124,8 @@ def result_message(result: Result, read: Read) -> pb.NodeResult:
 
 def reason_message(reason: NodeReason) -> pb.NodeReason:
     """Return why a node is not done as a message."""
-    return pb.NodeReason(**reason._asdict() | {"lead": reason.lead._asdict()})
+    fields: dict[str, Any] = reason._asdict() | {"lead": reason.lead._asdict()}
+    return pb.NodeReason(**fields)
 
 
 def _plain(fields: dict[str, Any], *others: str) -> dict[str, Any]:
