@@ -32,7 +32,8 @@ _Response = tuple[HTTPStatus, str, bytes]  # with the content type
 
 def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms: int) -> str:
     """Return why a running node is not ready, or "" if it is. A rolling restart stops the next node
-    as soon as this one is ready, so a ready node must vote and be up to date."""
+    as soon as this one is ready, so a ready node must vote, be up to date, and be able to hold an
+    election with the others."""
     for fault in DiskFault:
         if fault in status.alarms and fault is not DiskFault.SLOW:
             return f"disk {fault.name.lower()}"
@@ -45,7 +46,17 @@ def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms
         return "not a voter yet"
     if age_ms is None or age_ms > max(_MAX_AGE_MS, 2 * election_timeout_ms):
         return "catching up"
+    if status.awaited:
+        return "waiting for " + " and ".join(_missing_link(status, one) for one in status.awaited)
     return ""
+
+
+def _missing_link(status: ReplicaStatus, peer_id: str) -> str:
+    if peer_id in status.connected:
+        return f"a connection from {peer_id}"
+    if peer_id in status.one_way:
+        return f"a connection to {peer_id}"
+    return f"connections to and from {peer_id}"
 
 
 class ProbeServer:

@@ -34,7 +34,8 @@ values_wanted   the request for the values of some keys: request (its number), k
 values          the sender's copies of the first of them: request, keys, values (nil: no copy)
 history         a request for a page of the run history, or the page: request, reply, data
 vitals          the sender's measurements (see `raft.vitals`): wall_ms, sync_us (0: unknown),
-                reached and blocked (the nodes whose client ports it can and cannot connect to)
+                reached and blocked (the nodes whose client ports it can and cannot connect to),
+                callers (the members that are connected to it; omitted by 0.8.0)
 """
 
 from __future__ import annotations
@@ -241,6 +242,7 @@ _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
     "seen": {**_OF_REPLIES, "full": _is_flag},
     "pre_vote": {"condition": _is_condition},
     "introduction": {"admits": _is_flag},
+    "vitals": {"callers": _is_node_ids},
 }
 
 

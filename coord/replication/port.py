@@ -290,6 +290,8 @@ class ReplicaStatus:
     # The state may lack entries that were committed before this node started or, on a leader,
     # before it was elected. No callback reports the end of this.
     catching_up: bool = False
+    # Voters that are up, but have not been connected with this node both ways since its start.
+    awaited: tuple[str, ...] = ()
 
 
 class AppliedEntry(NamedTuple):

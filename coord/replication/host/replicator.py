@@ -223,6 +223,7 @@ class PySyncObjReplicator:
             self._rng,
             self._levels,
         )
+        replica.vitals.callers = links.transport.callers
         driver.attach(replica, links.transport)
         snapshots, values = self._snapshot_thread, self._value_thread
         replica.health.watch("snapshots", lambda: StoreState(snapshots.progress))

@@ -53,6 +53,7 @@ def status_of(
         alarms=alarms_of(replica),
         epoch=replica.own_join.stored.epoch,
         catching_up=replica.catch_up.is_under_way,
+        awaited=replica.first_contact.awaited,
     )
 
 

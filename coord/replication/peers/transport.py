@@ -160,6 +160,10 @@ class PeerTransport:
             if peer.incoming is not None and peer.outgoing is None
         )
 
+    def callers(self) -> list[str]:
+        """Return the peers whose connections to this node are open."""
+        return [peer.peer_id for peer in self._peers.values() if peer.incoming is not None]
+
     async def start(self) -> None:
         """Listen for peers, and dial the known ones. Raises OSError if listening fails."""
         host, port = split_address(self._listen_address)

@@ -61,7 +61,7 @@ class LeadershipTransfer:
             raise ReplicationError("a leadership transfer is already in progress")
         voters = self._electorate.voting_peers
         matches = {peer: self._engine.match_index(peer) for peer in voters if peer in able}
-        chosen = target or pick_target(self._fittest(matches))
+        chosen = target or pick_target(self._fittest(self._electable(matches)))
         if chosen is None or chosen not in matches:
             raise ReplicationError(
                 f"cannot transfer leadership to {target or 'any node'} right now"
@@ -69,6 +69,21 @@ class LeadershipTransfer:
         self._pending = _Pending(chosen, self._now() + self._bound_s, done, why)
         self.advance()
         return chosen
+
+    def _electable(self, matches: dict[str, int]) -> dict[str, int]:
+        """Prefer peers that respond, and among them those that are connected with a majority even
+        without this node, which may be about to stop."""
+        context = self._context
+        heard_at = context.account.current().heard_at
+        since = self._now() - context.settings.election.min_s
+        alive = {p: at for p, at in matches.items() if p in heard_at and heard_at[p] >= since}
+        electable = {
+            peer: at
+            for peer, at in alive.items()
+            if sum(other == peer or context.vitals.are_linked(peer, other) for other in alive)
+            >= self._electorate.quorum
+        }
+        return electable or alive or matches
 
     def _fittest(self, matches: dict[str, int]) -> dict[str, int]:
         """Prefer peers that can serve, and among them healthy ones that can catch up quickly."""

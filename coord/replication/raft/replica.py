@@ -26,6 +26,7 @@ from coord.replication.port import (
     WriteBlock,
 )
 from coord.replication.raft.engine_owner import EngineOwner
+from coord.replication.raft.first_contact import FirstContact
 from coord.replication.raft.following import Following
 from coord.replication.raft.health import StoreState
 from coord.replication.raft.history import HistoryLink
@@ -94,6 +95,7 @@ class Replica:
         self._changes = RoleChanges(context, self.reconfiguration)
         self.staleness = StalenessBound(context.outbox, ports.real_now)
         self.catch_up = CatchUp(context)
+        self.first_contact = FirstContact(context, self.catch_up)
         self.state_check = StateCheck(
             context.electorate,
             settings.state_check_s,
@@ -195,6 +197,8 @@ class Replica:
         self.upkeep.tick(now, disk_is_full=self.context.write_block_reason is not None)
         self.block_writes(self._log_block)
         self.vitals.tick(now)
+        if not self.first_contact.is_complete:
+            self.first_contact.tick(now)
         self.health.tick(now, self.may_apply)
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER

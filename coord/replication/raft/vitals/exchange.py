@@ -21,11 +21,14 @@ FAILED_PROBES: Final = 3  # in a row, after which a client port counts as blocke
 _FRESH_S: Final = 3.0
 
 
-class _Report(NamedTuple):
+class Report(NamedTuple):
+    """The last `vitals` of a peer. `callers` is None if its release does not report them."""
+
     heard_at: float
     sync_s: float
     reached: list[str]
     blocked: list[str]
+    callers: list[str] | None
 
 
 class _Probe(NamedTuple):
@@ -35,7 +38,8 @@ class _Probe(NamedTuple):
 
 class Vitals:
     """What one node has measured, and what its peers have reported. Its host measures the syncs and
-    probes the peers' client ports. `connected` has the peers that messages can be sent to."""
+    probes the peers' client ports. `connected` has the peers that messages can be sent to, and
+    `callers()` returns those that can send messages to this node."""
 
     def __init__(
         self,
@@ -50,12 +54,13 @@ class Vitals:
         self._levels = levels
         self._outbox = outbox
         self._ports = ports
-        self._reports: dict[str, _Report] = {}
+        self._reports: dict[str, Report] = {}
         self._probes: dict[str, _Probe] = {}
         self._send_at = -math.inf
         self.syncs = SyncTimes()
         self.clock = MajorityClock(electorate, ports.real_now)
         self.is_backing_up: Callable[[], bool] = lambda: False
+        self.callers: Callable[[], Collection[str]] = lambda: connected
 
     def tick(self, now: float) -> None:
         """Report to the peers if that is due."""
@@ -79,18 +84,35 @@ class Vitals:
     def receive(self, peer_id: str, message: Message) -> None:
         """Handle a peer's `vitals`."""
         self.clock.heard(peer_id, message["wall_ms"], self._ports.wall_ms())
-        self._reports[peer_id] = _Report(
-            self._ports.now(), message["sync_us"] / 1e6, message["reached"], message["blocked"]
+        self._reports[peer_id] = Report(
+            self._ports.now(),
+            message["sync_us"] / 1e6,
+            message["reached"],
+            message["blocked"],
+            message.get("callers"),
         )
+
+    def fresh_reports(self) -> dict[str, Report]:
+        """Return the reports of the voters that have just sent one."""
+        since, voters = self._ports.now() - _FRESH_S, self._electorate.voting_peers
+        return {p: one for p, one in self._reports.items() if one.heard_at >= since and p in voters}
+
+    def are_linked(self, one: str, other: str) -> bool:
+        """Return False if either of two voters reports that the other is not connected to it."""
+        heard = {peer: report.callers for peer, report in self.fresh_reports().items()}
+        pairs = (one, heard.get(other)), (other, heard.get(one))
+        return all(callers is None or peer in callers for peer, callers in pairs)
 
     def faster_peers(self) -> set[str]:
         """Return the voters that have reported clearly faster syncs."""
         is_slower = self.syncs.is_slower_than
-        return {peer for peer, report in self._fresh().items() if is_slower(report.sync_s)}
+        return {peer for peer, report in self.fresh_reports().items() if is_slower(report.sync_s)}
 
     def reachable_peers(self) -> set[str]:
         """Return the voters whose client port some node has just reached."""
-        reached = set(self._reached()).union(*(one.reached for one in self._fresh().values()))
+        reached = set(self._reached()).union(
+            *(one.reached for one in self.fresh_reports().values())
+        )
         return reached.intersection(self._electorate.voting_peers)
 
     @property
@@ -98,7 +120,7 @@ class Vitals:
         """True if a majority cannot connect to this node's client port. If no node can connect to
         any other, that says nothing about this one, and clients may well reach it."""
         own_id = self._electorate.self_id
-        witnesses = sum(own_id in report.blocked for report in self._fresh().values())
+        witnesses = sum(own_id in report.blocked for report in self.fresh_reports().values())
         return witnesses >= self._electorate.quorum and bool(self.reachable_peers())
 
     @property
@@ -118,19 +140,17 @@ class Vitals:
         since, probes = self._ports.now() - _FRESH_S, self._probes.items()
         return [peer for peer, probe in probes if not probe.failures and probe.ended_at >= since]
 
-    def _fresh(self) -> dict[str, _Report]:
-        since, voters = self._ports.now() - _FRESH_S, self._electorate.voting_peers
-        return {p: one for p, one in self._reports.items() if one.heard_at >= since and p in voters}
-
     def _send(self, peer_id: str) -> None:
         if not self._levels.supports(peer_id, VITALS_LEVEL):
             self.clock.forget(peer_id)  # it may have been rolled back
             return
+        callers = self.callers()
         message = self._outbox.make(
             "vitals",
             wall_ms=max(0, self._ports.wall_ms()),
             sync_us=math.ceil(self.syncs.at_most_s * 1e6),
             reached=self._reached(),
             blocked=self.blocked_peers(),
+            callers=[peer for peer in self._electorate.peers if peer in callers],
         )
         self._outbox.transmit(peer_id, message)
