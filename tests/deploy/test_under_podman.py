@@ -94,6 +94,7 @@ def test_the_guide(host: Terminal) -> None:
     kill_the_leader(host)
     stop_without_dns(host)
     recreate_the_containers(host)
+    upgrade(host)
     restore(host)
     use_a_workspace(host)
 
@@ -137,6 +138,11 @@ def recreate_the_containers(host: Terminal) -> None:
     (host.folder / ".env").write_text("BACKUP_INTERVAL_MS=20000\n")
     host.run(f"{UP} --no-build")
     assert "precious" in host.run(f"{COORD} kv get first")
+    assert "Hello, Ada!" in host.run(GREET)
+
+
+def upgrade(host: Terminal) -> None:
+    assert host.run(PAGE.block("/readyz")).splitlines().count("ok") == 3
     assert "Hello, Ada!" in host.run(GREET)
 
 

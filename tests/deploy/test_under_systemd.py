@@ -55,6 +55,7 @@ def test_the_guide(server: Terminal) -> None:
     start_the_node(server)
     start_the_worker_and_the_dashboard(server)
     kill_the_node(server)
+    upgrade(server)
     restore(server)
     for unit in UNITS:
         assert show(server, unit, "NRestarts") == "0"
@@ -93,6 +94,13 @@ def kill_the_node(server: Terminal) -> None:
     server.run("systemctl kill --signal KILL --kill-whom main coord")
     assert "precious" in server.until(f"{COORD} kv get kept")
     assert show(server, "coord", "NRestarts") == "1"
+
+
+def upgrade(server: Terminal) -> None:
+    (setting,) = re.findall(r"`(http_listen = .*?)`", PAGE.text)
+    server.run(f"apt-get install -qq curl >/dev/null; echo '{setting}' >>/var/lib/coord/coord.toml")
+    assert server.run(PAGE.block("/readyz")).endswith("ok\n")
+    assert "precious" in server.run(f"{COORD} kv get kept")
 
 
 def restore(server: Terminal) -> None:

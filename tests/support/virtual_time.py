@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager
 import grpc
 import pytest
 
+from coord.client.transport.channel import CONNECT_MS
 from coord.common import clock
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.security.channels import served_in_process
@@ -55,12 +56,13 @@ def cluster_clock() -> ClusterClock:
 
 
 class MemoryPort:
-    """An address without a socket. It refuses connections unless it is open."""
+    """An address without a socket. It refuses connections unless it is open. If it `has_moved`,
+    they time out instead."""
 
     def __init__(self, handlers: grpc.GenericRpcHandler | None = None, address: str = "") -> None:
         assert is_virtual(), "decorate the test with on_virtual_time"
         self.address = address or f"memory-{next(_numbers)}:1"
-        self.is_open = False
+        self.is_open = self.has_moved = False
         self._handlers = handlers
         self._channels: list[_Channel] = []
         self._context = contextvars.copy_context()
@@ -93,7 +95,7 @@ class _Channel(InMemoryChannel):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def get_state(self) -> grpc.ChannelConnectivity:
+    def get_state(self, *, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         states = grpc.ChannelConnectivity
         return states.READY if self._port.is_open else states.TRANSIENT_FAILURE
 
@@ -106,5 +108,10 @@ class _Channel(InMemoryChannel):
     def _serve(self, path, call):
         if self._port.is_open:
             return super()._serve(path, call)
-        call.end(grpc.StatusCode.UNAVAILABLE, "failed to connect: Connection refused")
+        code = grpc.StatusCode.UNAVAILABLE
+        if self._port.has_moved:
+            timed_out = "failed to connect: timed out"
+            asyncio.get_running_loop().call_later(CONNECT_MS / 1_000, call.end, code, timed_out)
+        else:
+            call.end(code, "failed to connect: Connection refused")
         return None

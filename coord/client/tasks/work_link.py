@@ -259,7 +259,7 @@ class WorkLink:
         only if there is no other."""
         connection = self._discovery.pick()
         if connection is self._left and clock.now_s() < self._left_until_s:
-            return self._discovery.nearest({connection.address}) or connection
+            return self._discovery.other_than(connection)
         return connection
 
     def _leave(self, connection: Connection) -> None:

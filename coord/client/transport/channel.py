@@ -41,6 +41,8 @@ MAX_MESSAGE_BYTES = 256 * 1024 * 1024  # of replies; the server bounds requests
 RENEW_AFTER_FAILURES = 5
 OLD_CHANNEL_GRACE_S = 60.0
 CONNECT_MS = 1_000
+_RESOLVE_AGAIN_AFTER_S = 2.0  # longer than a connection attempt
+_DISCONNECTED = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
 _CONNECT_MS_KEY = "grpc.min_reconnect_backoff_ms"  # in fact the time-out of a connection attempt
 
 OPTIONS: tuple[tuple[str, int], ...] = (
@@ -95,6 +97,7 @@ class Connection:
         self._access = access or Access()
         self._version = self._access.version
         self._channel: grpc.aio.Channel | None = None
+        self._opened_at_s = 0.0
         self._callables: dict[str, Callable[..., Any]] = {}
         self._stream: CallStream | None = None
         self._overflow: list[CallStream] = []  # used while `_stream` is full
@@ -163,6 +166,8 @@ class Connection:
         metadata: Metadata,
         on_trailing: Callable[[Any], None] | None,
     ) -> Rep:
+        if self._stream is None or not self._stream.usable:
+            self._resolve_again()
         share = on_trailing is None and len(raw) <= MAX_CALL_BYTES
         if share and (stream := self._stream_for(method)) is not None:
             try:
@@ -254,9 +259,19 @@ class Connection:
         connection. Raises CoordError."""
         if not self._access.settled:
             await self._access.prepare(self.address, timeout_s)
+        self._resolve_again()
         return self._open_channel().stream_stream(path)(
             metadata=(*self._access.metadata, *metadata)
         )
+
+    def _resolve_again(self) -> None:
+        """Drop a channel that has no connection, so that the next call looks the name up. gRPC
+        would first try the address that it had, and after failed lookups it backs off for up to two
+        minutes."""
+        channel, age_s = self._channel, clock.now_s() - self._opened_at_s
+        is_old = age_s >= _RESOLVE_AGAIN_AFTER_S * self.patience.factor
+        if channel is not None and is_old and channel.get_state() in _DISCONNECTED:
+            self._retire(has_answers_due=True)  # a node that shuts down finishes its calls
 
     def _open_channel(self) -> grpc.aio.Channel:
         if self._version != self._access.version:
@@ -267,6 +282,7 @@ class Connection:
             connect_ms = CONNECT_MS * self.patience.factor
             options = (*self._options, (_CONNECT_MS_KEY, connect_ms))
             self._channel = aio_channel(self.address, options, self._access.security)
+            self._opened_at_s = clock.now_s()
         return self._channel
 
     def _stream_for(self, method: ClientMethod[Any, Any]) -> CallStream | None:
@@ -312,7 +328,7 @@ class Connection:
             self._callables[method.path] = call
         return call
 
-    def _retire(self) -> None:
+    def _retire(self, *, has_answers_due: bool = False) -> None:
         channel, self._channel = self._channel, None
         self._callables.clear()
         for stream in self._take_streams():
@@ -321,7 +337,7 @@ class Connection:
             # A channel without a connection has no answers to wait for. It would go on connecting,
             # and clients whose channels add up keep a slow node from ever getting well.
             is_connected = channel.get_state() is grpc.ChannelConnectivity.READY
-            grace_s = OLD_CHANNEL_GRACE_S if is_connected else None
+            grace_s = OLD_CHANNEL_GRACE_S if is_connected or has_answers_due else None
             task = asyncio.get_running_loop().create_task(_close(channel, grace_s))
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)

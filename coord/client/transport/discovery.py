@@ -9,6 +9,10 @@ learned node that turns out to belong to another cluster.
 Each node has at most one probe in flight. The search does not wait long for it, but still uses a
 late response, so a slower node gets fewer probes.
 
+A node that has moved may be unreachable until a DNS cache expires, and a call to its old address
+fails only after a timeout. So calls stay with the nodes that have answered a probe, as long as one
+of them is connected. Only probes try the others.
+
 A *crowded* cluster has so many sessions that this search could overwhelm a new leader. There, the
 client keeps a call stream open to every node, and waits for a follower to announce the next leader
 (`coord.client.transport.elections`). It searches only if that fails.
@@ -128,7 +132,8 @@ class Discovery:
 
     async def ready(self, timeout_s: float) -> None:
         """Wait for the first look around, which takes a moment, so that the first call goes to the
-        leader. In a crowded cluster, also wait for the successor of a lost leader."""
+        leader. In a crowded cluster, also wait for the successor of a lost leader. In others, wait
+        for any node to answer if none is connected."""
         if self.crowding > 1:
             if self._leader is not None and (leader := self._connections[self._leader]).is_broken:
                 # A proxy may have closed an idle connection long ago, without any election.
@@ -138,6 +143,8 @@ class Discovery:
                     self.failed(leader)
             if self._elections.pending is not None:
                 await asyncio.wait({self._elections.pending}, timeout=timeout_s / 2)
+        elif self._leader is None and self._current is None and self._looked.is_set():
+            await self._find_any(min(PROBE_WAIT_S, timeout_s / 2))
         if self._looked.is_set():
             return
         self.refresh_soon()
@@ -147,17 +154,34 @@ class Discovery:
                 await self._looked.wait()
         self._looked.set()
 
+    async def _find_any(self, timeout_s: float) -> None:
+        """Probe all nodes concurrently, because a call would try them one after another."""
+        if len(self._connections) == 1 or self.access.is_nobody or self._usable():
+            return
+        probes = {self._probing(address) for address in self.addresses}
+        end_s = clock.now_s() + timeout_s
+        while probes and not self._usable() and (left_s := end_s - clock.now_s()) > 0:
+            _, probes = await asyncio.wait(
+                probes, timeout=left_s, return_when=asyncio.FIRST_COMPLETED
+            )
+
     def pick(self) -> Connection:
-        """Return the leader, else the node used last, else any node that is not under suspicion,
+        """Return the leader, else the node used last, else a candidate that is not under suspicion,
         else the one whose suspicion ends first."""
         now = clock.now_s()
-        preferred = [self._leader, self._current, *self._connections]
-        for address in preferred:
+        for address in (self._leader, self._current):
             if address is not None and self._suspect_until.get(address, 0.0) <= now:
                 self._current = address
                 return self._connections[address]
-        address = min(self._connections, key=lambda a: self._suspect_until.get(a, 0.0))
+        address = min(self._candidates(), key=lambda a: max(now, self._suspect_until.get(a, 0.0)))
+        if self._suspect_until.get(address, 0.0) <= now:
+            self._current = address
         return self._connections[address]
+
+    def _candidates(self) -> list[str]:
+        """Return the usable nodes in the order given, or all nodes if none is usable."""
+        usable = self._usable()
+        return [a for a, one in self._connections.items() if one in usable or not usable]
 
     def nearest(self, passed_over: Collection[str]) -> Connection | None:
         """Return the first endpoint, in the order given, that is neither under suspicion nor passed
@@ -168,10 +192,16 @@ class Discovery:
         address = next(iter(good or left), None)
         return None if address is None else self._connections[address]
 
+    def other_than(self, connection: Connection) -> Connection:
+        """Return another node, preferably a usable one, or the same if there is no other."""
+        unusable = self._connections.keys() - self._candidates()
+        found = self.nearest({connection.address, *unusable}) or self.nearest({connection.address})
+        return found or connection
+
     def has_unsuspected(self) -> bool:
         """Return whether there is another node to try at once."""
         now = clock.now_s()
-        return any(self._suspect_until.get(a, 0.0) <= now for a in self._connections)
+        return any(self._suspect_until.get(a, 0.0) <= now for a in self._candidates())
 
     def answered(self, connection: Connection, reply: Message | None = None) -> None:
         """Take note that the node gave an answer. A refusal is an answer too."""

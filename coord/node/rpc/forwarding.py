@@ -229,7 +229,9 @@ class Forwarder:
         self._abandoning: SlicedCalls[tuple[_Channel, Any]] = SlicedCalls(
             asyncio.get_running_loop().call_soon, _abandon
         )
+        self._connected_term = 0
         leadership.on_change(self._doubt_old_leaders)
+        leadership.on_change(self._reconnect_to_new_leader)
 
     async def __call__(self, method: Method, call: Call, address: str) -> bytes:
         """Return the leader's response. Raises the leader's refusal as CallError, or
@@ -336,12 +338,24 @@ class Forwarder:
         if channel is not None and (
             channel.security is not security or channel.is_stuck or channel.is_misdirected
         ):
-            channel.retire()
-            self._retired = [one for one in (*self._retired, channel) if not one.is_closed]
+            self._retire(address)
             channel = None
         if channel is None:
             channel = self._channels[address] = _Channel(address, security)
         return channel
+
+    def _retire(self, address: str) -> None:
+        channel = self._channels.pop(address)
+        channel.retire()
+        self._retired = [one for one in (*self._retired, channel) if not one.is_closed]
+
+    def _reconnect_to_new_leader(self, leadership: LeaderView) -> None:
+        """Drop the connection from an earlier term. The leader may have moved since, and gRPC would
+        wait for a timeout at its old address before it resolves the name again."""
+        if leadership.leader_id is not None and leadership.term != self._connected_term:
+            self._connected_term = leadership.term
+            if (address := leadership.leader_address()) in self._channels:
+                self._retire(address)
 
     def _metadata_for(self, call: Call, address: str) -> _Metadata:
         proof = self._proof_for(address, call.principal)

@@ -6,6 +6,7 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant, mutant
 
+_FIRST_CONTACT: Final = "tests/unit/replication/test_first_contact.py"
 _REPLAY: Final = "tests/integration/test_replaying_node.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -15,6 +16,27 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if status.role is Role.LEARNER:",
         "if False:",
         "tests/integration/test_probes.py::test_a_node_is_ready_only_if_it_votes_and_is_up_to_date",
+    ),
+    mutant(
+        "a-node-is-ready-before-its-peers-reach-it",
+        "coord/node/probes.py",
+        "if status.awaited:",
+        "if False:",
+        _FIRST_CONTACT,
+    ),
+    mutant(
+        "a-leader-hands-over-to-a-voter-that-cannot-win",
+        "coord/replication/raft/leader_transfer.py",
+        "return electable or alive or matches",
+        "return matches",
+        _FIRST_CONTACT,
+    ),
+    mutant(
+        "a-client-calls-nodes-that-have-moved",
+        "coord/client/transport/discovery.py",
+        "if one in usable or not usable]",
+        "]",
+        "tests/unit/client/test_moved_nodes.py",
     ),
     mutant(
         "a-replaying-node-serves-calls",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -20,6 +21,9 @@ from coord.node.runtime.errors import CallError, ServiceReason
 from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.host.local import LocalReplicator
+from coord.replication.port import Member
+from coord.security.channels import served_in_process
+from tests.support.virtual_time import MemoryPort, on_virtual_time
 
 PATH = "/test.Service/Do"
 
@@ -120,3 +124,32 @@ async def test_a_leader_that_cannot_be_reached_did_nothing() -> None:
         await forwarder.close()
     assert raised.value.problem.definite
     assert not raised.value.contact
+
+
+@on_virtual_time
+async def test_a_new_leader_is_called_at_its_present_address() -> None:
+    """A channel keeps the IP address that it has resolved. Here, it keeps its port."""
+
+    async def do(_: bytes, context: Any) -> bytes:
+        return b"done"
+
+    handlers = {"Do": grpc.unary_unary_rpc_method_handler(do)}
+    service = grpc.method_handlers_generic_handler("test.Service", handlers)
+    old, new = MemoryPort(service), MemoryPort(service)
+    replicator = LocalReplicator("n1", ReplicatedStateMachine(ClusterClock()))
+    leadership = LeaderView(replicator)
+    forwarder = Forwarder("n1", leadership)
+    members = (Member("n2", "n2:7500", "n2:7400"),)
+    try:
+        for term, port in enumerate((old, new), 1):
+            port.open()
+            leadership._update(
+                replace(replicator.status(), leader_id="n2", term=term, members=members)
+            )
+            with served_in_process("n2:7400", port._connect):
+                assert (
+                    await forwarder(Method(PATH, never, needs=()), a_call(), "n2:7400") == b"done"
+                )
+            await port.close()
+    finally:
+        await forwarder.close()
