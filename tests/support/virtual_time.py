@@ -95,7 +95,7 @@ class _Channel(InMemoryChannel):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def get_state(self, *, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
+    def get_state(self) -> grpc.ChannelConnectivity:
         states = grpc.ChannelConnectivity
         return states.READY if self._port.is_open else states.TRANSIENT_FAILURE
 

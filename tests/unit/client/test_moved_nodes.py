@@ -4,7 +4,6 @@ connections time out."""
 import asyncio
 
 import grpc
-import pytest
 
 from coord.client import Client
 from coord.client.kv import PUT

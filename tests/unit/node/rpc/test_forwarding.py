@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import grpc
@@ -15,6 +16,7 @@ import pytest
 from coord.node.rpc.call import Call, Method
 from coord.node.rpc.dispatcher import RerouteError
 from coord.node.rpc.forwarding import Forwarder
+from coord.node.rpc.status import code_in
 from coord.node.rpc.streams.answer_room import AnswerRoom
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.errors import CallError, ServiceReason
@@ -22,8 +24,7 @@ from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Member
-from coord.security.channels import served_in_process
-from tests.support.virtual_time import MemoryPort, on_virtual_time
+from coord.security.channels import aio_channel, served_in_process
 
 PATH = "/test.Service/Do"
 
@@ -126,30 +127,20 @@ async def test_a_leader_that_cannot_be_reached_did_nothing() -> None:
     assert not raised.value.contact
 
 
-@on_virtual_time
 async def test_a_new_leader_is_called_at_its_present_address() -> None:
-    """A channel keeps the IP address that it has resolved. Here, it keeps its port."""
-
-    async def do(_: bytes, context: Any) -> bytes:
-        return b"done"
-
-    handlers = {"Do": grpc.unary_unary_rpc_method_handler(do)}
-    service = grpc.method_handlers_generic_handler("test.Service", handlers)
-    old, new = MemoryPort(service), MemoryPort(service)
+    """A channel keeps the address that it has resolved. The status tells which server answered."""
     replicator = LocalReplicator("n1", ReplicatedStateMachine(ClusterClock()))
     leadership = LeaderView(replicator)
-    forwarder = Forwarder("n1", leadership)
-    members = (Member("n2", "n2:7500", "n2:7400"),)
-    try:
-        for term, port in enumerate((old, new), 1):
-            port.open()
-            leadership._update(
-                replace(replicator.status(), leader_id="n2", term=term, members=members)
-            )
-            with served_in_process("n2:7400", port._connect):
-                assert (
-                    await forwarder(Method(PATH, never, needs=()), a_call(), "n2:7400") == b"done"
-                )
-            await port.close()
-    finally:
-        await forwarder.close()
+    forwarder = Forwarder("n1", leadership, connect_timeout_ms=10_000)
+    led = replace(replicator.status(), leader_id="n2", members=(Member("n2", "", "n2:7400"),))
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(forwarder.close)
+        for term, code in enumerate((grpc.StatusCode.NOT_FOUND, grpc.StatusCode.ABORTED), 1):
+            resolved = await stack.enter_async_context(leader_that_ends_calls_with(code))
+            leadership._update(replace(led, term=term))
+            with (
+                served_in_process("n2:7400", partial(aio_channel, resolved)),
+                pytest.raises(CallError) as raised,
+            ):
+                await forwarder(Method(PATH, never, needs=()), a_call(), "n2:7400")
+            assert raised.value.code == code_in(code)
