@@ -18,6 +18,11 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]
 HOLE = "\ue000"  # stands for a value that is put into a text
 BUILDERS = {"command_line", "cited", "command"}
+EXEMPT = {
+    "coord.common.advice": "the builder",
+    "coord.common.released_messages": "recognizes the commands in older releases' messages",
+    "coord.web.dashboard.visit": "adds the namespace to any command",
+}
 QUOTES_A_PROGRAM = {
     "agentnode.handler.commands": "shows the program that a step runs",
     "agentnode.offline.compare": "shows the program that a step has run",
@@ -171,11 +176,10 @@ def faults_in_markup(text: str) -> list[str]:
 
 
 def test_every_command_in_the_source_is_built_from_arguments_and_exists() -> None:
-    exempt = {"coord.common.advice", "coord.web.dashboard.visit"}  # they define the builders
     found = {
         name: faults
         for path in sources()
-        if (name := module_name(path)) not in exempt
+        if (name := module_name(path)) not in EXEMPT
         and (faults := faults_in(path.read_text(), may_quote=name in QUOTES_A_PROGRAM))
     }
     assert not found, f"use coord.common.advice, and check the command's --help: {found}"
