@@ -16,7 +16,6 @@ from coord.common.terminal.entry import (
     USAGE,
     WrongUsageError,
     complain,
-    leave_a_broken_pipe,
     run_app,
 )
 from coord.common.terminal.help import PlainGroup
@@ -69,7 +68,7 @@ def _run(name: str) -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
-        leave_a_broken_pipe()
+        pass  # the reader has left, as `head` does
     except OSError as error:
         complain(os_reason(error))
     except Exception as error:

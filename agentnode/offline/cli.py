@@ -28,6 +28,7 @@ from agentnode.process.options import (
     Namespace,
     Token,
     reach,
+    show,
     stop,
 )
 from agentnode.runners.in_process import note_handlers
@@ -222,5 +223,5 @@ def _exiting_on_errors() -> Iterator[None]:
 
 
 def _finish(answer: Answer, output: str) -> NoReturn:
-    typer.echo(json_text(answer.json, 2) if output == "json" else answer.text)
+    show(json_text(answer.json, 2) if output == "json" else answer.text)
     raise typer.Exit(0 if answer.has_passed else EXIT_REFUSED)

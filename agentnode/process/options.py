@@ -12,6 +12,8 @@ from agentnode.base.exit_status import REASON_FILE_VARIABLE
 from coord.client.embedded_store import StoreError, store_for_command
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.common.escapes import escape_text
+from coord.common.terminal.stdout import complete_output
+from coord.common.terminal.text import os_reason
 from coord.security.credentials import CredentialsError, Origin, origin_of
 
 EXIT_REFUSED = 1
@@ -72,6 +74,15 @@ def reach(
     except (CredentialsError, StoreError) as error:
         stop(EXIT_USAGE, str(error))
     return origin, endpoints or DEFAULT_ENDPOINTS
+
+
+def show(text: str) -> None:
+    """Print the result of a command, or end the command if that fails."""
+    try:
+        with complete_output():
+            typer.echo(text)
+    except OSError as error:
+        stop(EXIT_USAGE, f"cannot write the output: {os_reason(error)}")
 
 
 def stop(code: int, message: str) -> NoReturn:

@@ -57,6 +57,7 @@ from agentnode.replay.choosing import rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
+from coord.common import exact_json
 from coord.common.processes.following import wait_for_command, wait_for_guard, wait_for_pid
 from coord.common.processes.guarded import Guarded, Policy
 from coord.security.credentials import TOKEN_VARIABLE
@@ -350,10 +351,12 @@ class _StderrLines:
             return
         try:
             if is_request(report):
+                if "payload" in report:
+                    report["payload"] = _exact(text)["payload"]
                 self._ask(report)
                 return
             if "checkpoint" in report:
-                self._context.save_checkpoint(report["checkpoint"])
+                self._context.save_checkpoint(_encoded(_exact(text)["checkpoint"]))
             if "progress" in report:
                 self._context.report_progress(report["progress"])
             if "emit" in report:
@@ -365,8 +368,10 @@ class _StderrLines:
                 self.overload = _overload_of(report["overloaded"])
             self.facts |= dict(report.get("facts", {}))
             if "items" in report and not isinstance(self.items, str):
-                more = report["items"]
-                self.items = more if isinstance(more, str) else [*(self.items or ()), *more]
+                more = _exact(text)["items"]
+                self.items = (
+                    more if isinstance(more, str) else [*(self.items or ()), *map(_encoded, more)]
+                )
         except (ValueError, TypeError, TaskCancelledError) as error:
             self._context.logger.warning("bad @agentnode line", error=str(error))
 
@@ -392,6 +397,15 @@ def _report_of(text: bytes) -> dict[str, Any]:
     return report
 
 
+def _exact(data: bytes) -> Any:
+    """Parse JSON that is only passed on, so its numbers must keep their digits."""
+    return json.loads(data, parse_float=exact_json.Number, parse_constant=no_constant)
+
+
+def _encoded(value: object) -> bytes:
+    return exact_json.dumps(value).encode()
+
+
 def task_as_json(claim: ClaimedTask) -> bytes:
     """Return what a command gets on its standard input."""
     task: dict[str, Any] = {
@@ -410,10 +424,10 @@ def task_as_json(claim: ClaimedTask) -> bytes:
         task["gang"] = asdict(claim.gang)
     for name, data in (("payload", claim.payload), ("checkpoint", claim.checkpoint)):
         try:
-            task[name] = json.loads(data, parse_constant=no_constant) if data else None
+            task[name] = _exact(data) if data else None
         except (ValueError, RecursionError):
             task[f"{name}_base64"] = base64.b64encode(data).decode()
-    return json.dumps(task).encode() + b"\n"
+    return _encoded(task) + b"\n"
 
 
 class _Input:
@@ -428,7 +442,7 @@ class _Input:
 
     def say(self, answer: Mapping[str, Any]) -> None:
         """Write a line of JSON."""
-        self.write(json.dumps(answer).encode() + b"\n")
+        self.write(_encoded(answer) + b"\n")
 
     def close(self) -> None:
         if not self._pipe.is_closing():

@@ -37,6 +37,7 @@ from agentnode.errors import (
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.context import AsyncTaskContext
 from coord.client import TaskSpec
+from coord.common import exact_json
 
 MAX_REQUESTS: Final = 64
 _CALL_FIELDS: Final = {"call", "id", "payload", "queue", "max_attempts", "hedge_after_ms"}
@@ -191,10 +192,11 @@ class _JsonTask(NamedTuple):
         if unknown := request.keys() - _CALL_FIELDS:
             raise TypeError(f"unknown field {min(unknown)!r} in a call")
         payload, queue = request.get("payload"), _text(request.get("queue", self.queue))
-        data = json.dumps(payload).encode() if "payload" in request else b""
+        data = exact_json.dumps(payload).encode() if "payload" in request else b""
         spec = TaskSpec(queue, data, type=self.type, max_attempts=request.get("max_attempts", 0))
         hedge_after_ms = check_retry_ms("hedge_after_ms", request.get("hedge_after_ms", 0))
-        identity = [payload, request.get("id")]
+        # With floats, as in the journals of released versions.
+        identity = [json.loads(data or b"null"), request.get("id")]
         return ChildTask(
             spec, identity, _json_or_text, _needs_cluster, hedge_after_ms=hedge_after_ms
         )
@@ -202,7 +204,7 @@ class _JsonTask(NamedTuple):
 
 def _json_or_text(task_id: str, result: bytes) -> Any:
     try:
-        return json.loads(result or b"null")
+        return json.loads(result or b"null", parse_float=exact_json.Number)
     except ValueError:
         return result.decode(errors="replace")
 

@@ -24,7 +24,7 @@ from coord.cli.common import (
     TokenOption,
 )
 from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
-from coord.common.terminal.entry import WrongUsageError, complain, leave_a_broken_pipe, run_app
+from coord.common.terminal.entry import WrongUsageError, complain, run_app
 from coord.common.terminal.help import PlainGroup, write_options
 from coord.common.terminal.imports import without_collections
 from coord.common.terminal.options import version_of
@@ -151,7 +151,6 @@ def run() -> int:
     except ValueError as error:  # a number that the protocol has no room for
         failure = CommandError(str(error), USAGE)
     except BrokenPipeError:
-        leave_a_broken_pipe()
         return REFUSED
     except OSError as error:
         failure = CommandError(os_reason(error))

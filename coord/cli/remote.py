@@ -135,7 +135,6 @@ Body = Callable[Concatenate[Remote, P], Awaitable[None]]
 def remote(
     app: typer.Typer,
     name: str,
-    cls: type[PlainCommand] = PlainCommand,
     *,
     store: FindStore = _usual_store,
 ) -> Callable[[Body[P]], Body[P]]:
@@ -165,7 +164,7 @@ def remote(
         vars(command)["__signature__"] = inspect.Signature(keyword_only)
         command.__annotations__ = {p.name: p.annotation for p in parameters}
         command.__doc__ = body.__doc__
-        app.command(name, cls=cls)(command)
+        app.command(name, cls=PlainCommand)(command)
         return body
 
     return register

@@ -2,7 +2,8 @@
 
 A selector names or filters what a command acts on. In the protocol, an empty one often means "all".
 Every positional argument is a selector unless it carries data, and so is each option in `_OPTIONS`.
-A new command is checked unless its name marks it as read-only."""
+A new command is checked unless its name marks it as read-only. An empty value is accepted where it
+only stands for its default, and the command then changes nothing more than was named."""
 
 from __future__ import annotations
 
@@ -24,18 +25,34 @@ _OPTIONS: Final = frozenset(
 )
 # The commands in which an option has another meaning than usual.
 _OPTIONS_OF: Final = {
+    "certificate revoke": _OPTIONS - {"--until"},
+    "deployment set": _OPTIONS - {"--move-from"},
+    "limit pause": _OPTIONS - {"--until"},
     "lock release": _OPTIONS | {"--holder"},
     "queue clear-cache": _OPTIONS - {"--type"},  # '' selects only the tasks without a type
     "schedule put": frozenset[str](),
     "task fail": _OPTIONS - {"--error"},
     "task submit": frozenset[str](),
+    "topic consume": _OPTIONS - {"--subscription"},
 }
+# Parameters that replace each other. One may be empty if another says what the command acts on.
+_ALTERNATIVES: Final = {
+    "blob delete": [{"task", "workflow"}],
+    "deployment move": [{"target", "unpin"}, {"task_id", "workflow_id"}],
+    "history erase": [{"run_id", "queue"}],
+    "kv del": [{"key", "everything"}],
+    "schedule backfill": [{"start", "cancel"}, {"end", "cancel"}],
+    "token create": [{"node", "user"}],
+    "workflow upgrade": [{"definition", "every"}, {"definition", "where"}, {"definition", "state"}],
+}
+# The commands whose arguments select nothing: '' is the default namespace, and the best follower.
+_UNCHECKED: Final = frozenset({"quota namespace", "leader transfer"})
 
 
 def refuse_empty_selectors(ctx: Any) -> None:
     """Raise CommandError if the command line of typer's context has an empty selector."""
     path = f"{ctx.parent.command.name if ctx.parent else ''} {ctx.command.name}"
-    if ctx.command.name in _READ_ONLY or path == "quota namespace":  # '' is the default namespace
+    if ctx.command.name in _READ_ONLY or path in _UNCHECKED:
         return
     options = _OPTIONS_OF.get(path, _OPTIONS)
     for param in ctx.command.params:
@@ -49,8 +66,13 @@ def refuse_empty_selectors(ctx: Any) -> None:
         else:
             name = next((one for one in param.opts if one in options), "")
             is_selector = bool(name)
-        if is_selector:
+        if is_selector and not _is_replaced(ctx, path, param.name):
             raise CommandError(f"{name} must not be empty{_remedy(ctx, path, param)}", USAGE)
+
+
+def _is_replaced(ctx: Any, path: str, name: str) -> bool:
+    groups = [group for group in _ALTERNATIVES.get(path, ()) if name in group]
+    return any(ctx.params[other] for group in groups for other in group - {name})
 
 
 def _remedy(ctx: Any, path: str, param: Any) -> str:

@@ -8,9 +8,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+import typer
+
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note, to_bytes
-from coord.common import textfiles
+from coord.common import exact_json, textfiles
+from coord.common.error_text import MAX_ERROR_BYTES, fitting_text
 
 MAX_JSON_DEPTH: Final = 500  # well within what Python's parser takes on a worker
 
@@ -21,6 +24,7 @@ _RESEMBLES_JSON: Final = re.compile(
     r"""(?>\s++|//[^\n]*+|/\*.*?\*/|```(?:json)?|')*+(?:\{|\[\s*+[-\d{\["'\]])""", re.DOTALL
 )
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0e-\x1a]")  # characters that no text contains
+_ASCII_CONTROLS: Final = re.compile(r"[\x00-\x1f\x7f]+")
 _INSPECTED_CHARS: Final = 4_096
 
 
@@ -49,6 +53,30 @@ def text_argument(argument: str, what: str) -> str:
         return data.decode()
     except UnicodeDecodeError:
         raise CommandError(f"{what} is not UTF-8; check the terminal's encoding", USAGE) from None
+
+
+def log_argument(argument: str) -> str:
+    """Return the value of an argument as the text of an error, whatever its size and encoding."""
+    if not _is_file(argument):
+        return to_bytes(argument).decode(errors="replace")
+    with _reading(argument):
+        source = textfiles.standard_input() if argument == "-" else argument[1:]
+        return textfiles.read_ends(source, 4 * MAX_ERROR_BYTES)  # enough in any encoding
+
+
+def reason_option(help: str, limit: int = MAX_ERROR_BYTES, *, is_line: bool = False) -> Any:  # noqa: A002
+    """Make the option --reason, whose text is repaired and shortened to `limit` bytes. With
+    `is_line`, it has no line breaks or other control characters."""
+
+    def fitted(argument: str) -> str:
+        text = to_bytes(argument).decode(errors="replace")
+        if is_line:
+            text = _ASCII_CONTROLS.sub(" ", text)
+        if len(text.encode()) > limit:
+            note(f"warning: --reason is shortened to {limit:,} bytes")
+        return fitting_text(text, limit)
+
+    return typer.Option("--reason", metavar="TEXT", help=help, callback=fitted)
 
 
 def payload_argument(argument: str, what: str = "--payload", *, quotes_text: bool = False) -> bytes:
@@ -91,12 +119,12 @@ def json_argument(argument: str, what: str) -> bytes:
     return json.dumps(text).encode()
 
 
-def json_list_argument(argument: str, what: str) -> list[Any]:
-    """Return the values of an argument that is a JSON list; none if it is empty."""
-    found = json.loads(json_argument(argument, what) or b"[]")
+def json_list_argument(argument: str, what: str) -> list[bytes]:
+    """Return the JSON of each value in an argument that is a JSON list; none if it is empty."""
+    found = json.loads(json_argument(argument, what) or b"[]", parse_float=exact_json.Number)
     if not isinstance(found, list):
         raise CommandError(f"{what} must be a JSON list such as [1, 2], not {argument!r}", USAGE)
-    return found
+    return [exact_json.dumps(one, allow_nan=False).encode() for one in found]
 
 
 def _is_file(argument: str) -> bool:

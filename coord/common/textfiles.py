@@ -77,6 +77,17 @@ def read_text(source: Source, limit: int = MAX_BYTES) -> str:
     return trimmed(decode(read_bytes(source, limit), _name_of(source)))
 
 
+def read_ends(source: Source, size: int) -> str:
+    """Return the text in the first and the last `size` bytes of a log, which may be arbitrarily
+    long. Undecodable bytes become U+FFFD. `size` must be a multiple of 4. Raises OSError."""
+    with _opened(source) as file:
+        start, end = file.read(size), b""
+        while chunk := file.read(size):
+            end = end[-size:] + chunk  # drops only whole chunks, so wide characters stay aligned
+    text = (start + end).decode(encoding_of(start), "replace")
+    return trimmed(_with_line_feeds(text.lstrip(_BOM)))
+
+
 def read_pem(source: Source) -> bytes:
     """Return a file of certificates or keys as ASCII. Raises OSError.
 

@@ -8,6 +8,8 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import NoReturn, TypeVar
 
+from coord.common import exact_json
+
 T = TypeVar("T")
 
 _quoted = json.JSONEncoder(ensure_ascii=False).encode
@@ -49,13 +51,13 @@ def field_of(data: bytes, name: str) -> bytes | None:
     """Return a field of a JSON object; None if there is none. Unless a field has exactly this name,
     its dots lead into nested objects, and its numbers into lists."""
     try:
-        value = json.loads(data)
+        value = json.loads(data, parse_float=exact_json.Number)
         while not (isinstance(value, dict) and name in value):
             step, dot, name = name.partition(".")
             value = value[int(step) if isinstance(value, list) and step.isdigit() else step]
             if not dot:
-                return json.dumps(value).encode()
-        return json.dumps(value[name]).encode()
+                return exact_json.dumps(value).encode()
+        return exact_json.dumps(value[name]).encode()
     except (ValueError, LookupError, TypeError, RecursionError):
         return None
 

@@ -8,7 +8,6 @@ They are taken out of a node before its other fields are read, and become `NodeS
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.enums import name_of, number_of
 from coord.workflow.forms import DefinitionForm, SourceForm, name_mistake
 from coord.workflow.problems import Path, Problem, shown
-from coord.workflow.strict_json import json_bytes
+from coord.workflow.strict_json import json_bytes, json_value
 from coord.workflow.validating import filled
 
 MAX_COMPUTED: Final = 16
@@ -164,7 +163,7 @@ def keys_data(keys: pb.WorkflowKeys) -> dict[str, Any]:
 def _source_data(one: pb.Argument) -> Any:
     kind = one.WhichOneof("is")
     if kind == "value":
-        return json.loads(one.value)
+        return json_value(one.value)
     if kind == "input":
         return {"input": one.input or "*"}
     if kind == "item":

@@ -10,6 +10,7 @@ import math
 from collections.abc import Iterator
 from typing import Any, Final
 
+from coord.common.exact_json import Number
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.forms import name_mistake
 from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, did_you_mean, shown
@@ -84,8 +85,8 @@ def fact_value(value: object) -> pb.FactValue | None:
         return pb.FactValue(flag=value)
     if isinstance(value, int) and -_MAX_NUMBER <= value <= _MAX_NUMBER:
         return pb.FactValue(number=value)
-    if isinstance(value, float) and math.isfinite(value):
-        return pb.FactValue(real=value)
+    if isinstance(value, float | Number) and math.isfinite(value):
+        return pb.FactValue(real=float(value))
     is_text = isinstance(value, str) and len(value.encode("utf-8", "replace")) <= MAX_FACT_BYTES
     return pb.FactValue(text=value) if isinstance(value, str) and is_text else None
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import json
 from typing import Any, Final
 
 from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
@@ -16,6 +15,7 @@ from coord.workflow.conditions import condition_data
 from coord.workflow.enums import name_of
 from coord.workflow.lists import lists_data
 from coord.workflow.requirements import text_of
+from coord.workflow.strict_json import json_value
 
 _JSON: Final = frozenset({"input_schema", "answer_schema"})
 _HANDLERS: Final = ("on_failure", "on_exit")
@@ -85,7 +85,7 @@ def _edge(edge: pb.Edge) -> str | dict[str, Any]:
 def _args(args: bytes) -> dict[str, Any]:
     """Return an input as it is, or in base64 if it is not JSON."""
     try:
-        return {"args": json.loads(args)}
+        return {"args": json_value(args)}
     except ValueError:
         return {"args_base64": base64.b64encode(args).decode()}
 
@@ -106,7 +106,7 @@ def _arguments(arguments: Any) -> list[Any] | dict[str, Any]:
 def _argument(one: pb.Argument) -> dict[str, Any]:
     kind = one.WhichOneof("is")
     if kind == "value":
-        return {"value": json.loads(one.value)}
+        return {"value": json_value(one.value)}
     if kind == "input":
         return {"input": one.input or "*"}
     if kind == "fact_of":
@@ -123,7 +123,7 @@ def _fields(message: Message, without: tuple[str, ...] = ()) -> dict[str, Any]:
         if field.name in without:
             continue
         if field.name in _JSON:
-            found[field.name] = json.loads(value)
+            found[field.name] = json_value(value)
         elif field.enum_type is not None:
             found[field.name] = name_of(EnumTypeWrapper(field.enum_type), value)
         elif isinstance(value, Message):

@@ -10,13 +10,12 @@ over: [plan, {input: urls}]         several lists side by side
 
 from __future__ import annotations
 
-import json
 from typing import Any, Final
 
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.forms import MAX_ITEMS, ListForm
 from coord.workflow.problems import Path, Problem, shown
-from coord.workflow.strict_json import json_bytes
+from coord.workflow.strict_json import json_bytes, json_value
 from coord.workflow.validating import filled
 
 MAX_LISTS: Final = 8
@@ -102,7 +101,7 @@ def _literal(values: list[Any], path: Path, problems: list[Problem]) -> pb.MapLi
 def _list_data(one: pb.MapList) -> Any:
     kind = one.WhichOneof("is")
     if kind == "value":
-        return {"value": json.loads(one.value)}
+        return {"value": json_value(one.value)}
     if kind == "input":
         return {"input": one.input or _WHOLE_INPUT}
     if kind == "flatten":

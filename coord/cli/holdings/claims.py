@@ -13,7 +13,7 @@ from coord.cli.holdings.acquiring import acquiring
 from coord.cli.keys.grants import LONGEST_WAIT_MS, this_process
 from coord.cli.output import Lines, bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote
-from coord.cli.values import payload_argument, text_argument
+from coord.cli.values import log_argument, payload_argument
 from coord.client.holdings.handles import DEFAULT_TTL_MS, Claim, Handle, Handles, LostError, Outcome
 from coord.client.holdings.paths import worktree_label
 from coord.client.holdings.sessions import HoldingSessions
@@ -142,8 +142,9 @@ async def fail(
 ) -> None:
     """Fail the attempt at a claimed task. The exit code is 5 if the task was lost.
 
-    The task is retried after its backoff, if it has attempts left."""
-    held, text = Handle.parse(handle), text_argument(error, "--error")
+    The task is retried after its backoff, if it has attempts left. A long error is shortened to
+    its start and its end."""
+    held, text = Handle.parse(handle), log_argument(error)
     async with _handles(cli) as handles:
         _report(cli, held, await handles.fail(held, text, retry=not permanent))
 

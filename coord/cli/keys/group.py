@@ -23,6 +23,7 @@ from coord.cli.keys.grants import (
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
+from coord.common.terminal.arguments import warn_of_taken_options
 
 app = group("group", "Group membership for service discovery.")
 
@@ -30,6 +31,7 @@ app = group("group", "Group membership for service discovery.")
 @remote(app, "join")
 async def join(
     cli: Remote,
+    ctx: typer.Context,
     name: Name,
     command: Command = None,
     value: Value = "",
@@ -41,6 +43,7 @@ async def join(
     """Be a member of a group while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
+    warn_of_taken_options(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.groups.member(name, value, holder=holder or this_process())
         code = await keep(cli, "group", holding, command, ttl_ms)

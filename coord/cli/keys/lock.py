@@ -47,36 +47,21 @@ from coord.client import (
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.transport.errors import LockNotAcquiredError
-from coord.common.terminal.help import PlainCommand
+from coord.common.terminal.arguments import warn_of_taken_options, words_of
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
 app = group("lock", "Locks with fencing tokens.")
 
-_SEPARATOR = "\0"  # no real argument can contain it
 _CYCLE_OF_SESSIONS = (
     "If a session's wait belongs to another of its tasks, the cycle can still resolve itself."
 )
 _CYCLE_OF_RUNS = "The cluster fails one of these waits once no branch of these runs can proceed."
 
 
-class _KeepsSeparator(PlainCommand):
-    """A command whose arguments show where `--` was, which the parser would drop."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        if "--" in args:
-            at = args.index("--") + 1
-            args = [*args[:at], _SEPARATOR, *args[at:]]
-        return super().parse_args(ctx, args)
-
-
-def _names_and_command(words: list[str]) -> tuple[list[str], list[str]]:
-    """Split the arguments at `--`. Without names before one, only the first word is a name. The
-    same holds if `--` belongs to the command, as in `NAME echo -- hello`."""
-    at = words.index(_SEPARATOR) if _SEPARATOR in words else 0
-    words = [word for word in words if word != _SEPARATOR]
-    if not words:
-        raise CommandError("missing argument NAME", USAGE)
+def _names_and_command(words: list[str], at: int) -> tuple[list[str], list[str]]:
+    """Split the arguments at `--`, which follows `at` of them. If that is 0, only the first word
+    is a name. The same holds if `--` belongs to the command, as in `NAME echo -- hello`."""
     if 1 < at < len(words) and shutil.which(words[1]):
         if not shutil.which(words[at]):
             return words[:1], words[1:]
@@ -87,7 +72,7 @@ def _names_and_command(words: list[str]) -> tuple[list[str], list[str]]:
     return words[: at or 1], words[at or 1 :]
 
 
-@remote(app, "acquire", _KeepsSeparator, store=detached.store_for_paths)
+@remote(app, "acquire", store=detached.store_for_paths)
 async def acquire(
     cli: Remote,
     ctx: typer.Context,
@@ -135,19 +120,19 @@ async def acquire(
     holder's other commands cannot include the same names. A single name waits in its queue, but
     several do not, so other callers can overtake them. If the command fails, it releases what it
     has acquired, or prints the command that does."""
-    words = [name, *(command or ())]
+    words, separator_at = [name, *(command or ())], words_of(ctx).separator_at
     if detach:
-        if _SEPARATOR in words[1:]:
+        if separator_at:
             raise CommandError("--detach does not run a command: remove -- CMD", USAGE)
-        names = [word for word in words if word != _SEPARATOR]
-        wanted = detached.wanted(names, path=path, shared=shared)
+        wanted = detached.wanted(words, path=path, shared=shared)
         source = ctx.get_parameter_source("ttl_ms")
         given_ms = ttl_ms if source is not None and source.name != "DEFAULT" else None
         await detached.acquire(cli, wanted, holder, purpose, given_ms, wait_ms)
         return
     if path or purpose:
         raise CommandError("--path and --purpose need --detach", USAGE)
-    names, command = _names_and_command(words)
+    names, command = _names_and_command(words, separator_at)
+    warn_of_taken_options(ctx, command)
     holder = holder or this_process()
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         options: dict[str, Any] = {"holder": holder, "ttl_ms": ttl_ms, "wait_ms": wait_ms}

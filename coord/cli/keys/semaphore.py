@@ -26,6 +26,7 @@ from coord.cli.keys.grants import (
 )
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
+from coord.common.terminal.arguments import warn_of_taken_options
 from coord.common.terminal.options import whole
 
 app = group("semaphore", "Semaphores that limit concurrent access.")
@@ -34,6 +35,7 @@ app = group("semaphore", "Semaphores that limit concurrent access.")
 @remote(app, "acquire")
 async def acquire(
     cli: Remote,
+    ctx: typer.Context,
     name: Name,
     limit: Annotated[int, whole("--limit", low=1, high=2**32 - 1, help="Total number of permits.")],
     command: Command = None,
@@ -44,6 +46,7 @@ async def acquire(
     """Take permits and hold them while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
+    warn_of_taken_options(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.semaphores.hold(
             name, limit, permits=permits, holder=this_process(), wait_ms=wait_ms

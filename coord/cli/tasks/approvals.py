@@ -15,6 +15,7 @@ from coord.cli.output import Column, Output, bytes_cell, bytes_json, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
+from coord.cli.values import reason_option
 from coord.client import Client, CoordError, TaskApproval
 from coord.common.terminal.options import whole
 
@@ -43,7 +44,7 @@ Request = Annotated[
 By = Annotated[
     str, typer.Option(metavar="NAME", help="Who decides. A secured cluster records your user.")
 ]
-Reason = Annotated[str, typer.Option(metavar="TEXT", help="Reason to record with the decision.")]
+Reason = Annotated[str, reason_option("Reason to record with the decision.")]
 Wait = Annotated[bool, typer.Option("--wait", help="Wait until the task requests the approval.")]
 
 

@@ -19,6 +19,7 @@ from coord.cli.deletions import Deletion, deleting
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, group, remote
+from coord.cli.values import reason_option
 from coord.cli.workflows.facts import search_argument
 from coord.cli.workflows.options import WhereOption
 from coord.client import (
@@ -86,7 +87,7 @@ Since = Annotated[
 ]
 Until = Annotated[str | None, _text("--until", "TIME", "Created before this time.")]
 Reason = Annotated[
-    str, _text("--reason", "TEXT", "Reason to record with a cancellation or a workflow's retry.")
+    str, reason_option("Reason to record with a cancellation or a workflow's retry.", 1_024)
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the matches and change nothing.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]

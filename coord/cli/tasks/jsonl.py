@@ -15,6 +15,7 @@ from coord.cli.amounts import AMOUNT, conditions
 from coord.cli.exits import CommandError
 from coord.cli.tasks.options import CHOICES, FLAGS
 from coord.client import TaskOptions, TaskSpec
+from coord.common import exact_json
 
 _PAYLOADS: Final = ("payload", "payload_base64")
 _NAMES: Final = ("queue", *_PAYLOADS, *FLAGS)
@@ -55,7 +56,7 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
 
 def _object(line: str) -> dict[str, Any]:
     try:
-        found = json.loads(line)
+        found = json.loads(line, parse_float=exact_json.Number)
     except RecursionError:
         raise BadLineError("invalid JSON: nested too deeply") from None
     except ValueError as error:
@@ -89,7 +90,7 @@ def _payload(given: dict[str, Any], default: bytes) -> bytes:
 
 
 def _as_json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+    return exact_json.dumps(value, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
 
 
 def _option(name: str, value: object) -> object:

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.client import BulkAction, TaskState
-from coord.common.terminal.help import PlainCommand
 
 Priority = Annotated[
     int,
@@ -21,20 +19,6 @@ Priority = Annotated[
         help="New priority, which may be negative. Higher values run first.",
     ),
 ]
-
-
-class SignedCommand(PlainCommand):
-    """A command that takes `-5` as an argument, and still rejects unknown options."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Hide the sign from the option parser behind a space, which `int` ignores."""
-        params = self.get_params(ctx)
-        valued = {name for one in params if not getattr(one, "is_flag", True) for name in one.opts}
-        hidden = [
-            f" {arg}" if re.fullmatch(r"-\d+", arg) and previous not in valued else arg
-            for previous, arg in zip(["", *args], args, strict=False)
-        ]
-        return super().parse_args(ctx, hidden)
 
 
 async def set_priority(
@@ -54,7 +38,7 @@ async def set_priority(
         cli.out.line(f"{task_id} has priority {priority}{later}")
 
 
-@remote(bulk.task_app, "priority", SignedCommand)
+@remote(bulk.task_app, "priority")
 async def set_priorities(
     cli: Remote,
     priority: Priority,

@@ -18,7 +18,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.options import with_task_options
 from coord.cli.tasks.task_types import warn_of_unknown_types
 from coord.cli.tasks.views import pairs_text
-from coord.cli.values import json_argument, payload_argument
+from coord.cli.values import json_argument, payload_argument, reason_option
 from coord.cli.workflows.facts import facts_argument
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
@@ -203,7 +203,7 @@ async def pause(
     cli: Remote,
     name: Name,
     reason: Annotated[
-        str, _text("--reason", metavar="TEXT", help="Shown while the schedule is paused.")
+        str, reason_option("Shown while the schedule is paused.", 256, is_line=True)
     ] = "",
 ) -> None:
     """Stop starting runs, including those of a backfill. Existing runs continue."""

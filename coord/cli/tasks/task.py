@@ -20,7 +20,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
-from coord.cli.tasks.priority import SignedCommand, set_priority
+from coord.cli.tasks.priority import set_priority
 from coord.cli.tasks.recorded.export import export
 from coord.cli.tasks.recorded.files import files
 from coord.cli.tasks.recorded.journal import journal
@@ -38,7 +38,7 @@ from coord.cli.tasks.views import (
     task_row,
 )
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
-from coord.cli.values import json_argument, payload_argument
+from coord.cli.values import json_argument, payload_argument, reason_option
 from coord.client import (
     BulkAction,
     BulkPlan,
@@ -204,9 +204,7 @@ async def list_tasks(
 async def cancel(
     cli: Remote,
     task_id: TaskId,
-    reason: Annotated[
-        str, typer.Option(metavar="TEXT", help="Reason to record with the task.")
-    ] = "",
+    reason: Annotated[str, reason_option("Reason to record with the task.")] = "",
 ) -> None:
     """Cancel an unfinished task, or a dead one that has pending cleanups."""
     async with cli.client() as client:
@@ -230,7 +228,7 @@ async def resume(cli: Remote, task_id: TaskId) -> None:
     report_state(cli, task_id, str(state))
 
 
-remote(app, "priority", SignedCommand)(set_priority)
+remote(app, "priority")(set_priority)
 remote(app, "approvals")(approvals)
 remote(app, "approve")(approve)
 remote(app, "reject")(reject)

@@ -14,6 +14,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.client import DefinitionInfo
+from coord.common.exact_json import Number
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.workflow.bundle import Bundle
@@ -123,6 +124,10 @@ def _yaml(data: dict[str, Any]) -> str:
     from ruamel.yaml import YAML  # takes long to load, and few commands need it
 
     writer: Any = YAML(typ="safe", pure=True)
+    writer.Representer = type("Representer", (writer.Representer,), {})  # leave the library's alone
+    writer.Representer.add_representer(
+        Number, lambda self, one: self.represent_scalar("tag:yaml.org,2002:float", one.text)
+    )
     writer.sort_base_mapping_type_on_output = False
     writer.default_flow_style = None
     writer.width = 120

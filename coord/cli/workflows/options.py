@@ -6,11 +6,11 @@ from typing import Annotated
 
 import typer
 
+from coord.cli.values import reason_option
+
 WorkflowId = Annotated[str, typer.Argument(metavar="WORKFLOW", help="Workflow id.")]
 NodeName = Annotated[str, typer.Argument(metavar="NODE", help="Node name.")]
-Reason = Annotated[
-    str, typer.Option("--reason", metavar="TEXT", help="Reason to record in the history.")
-]
+Reason = Annotated[str, reason_option("Reason to record in the history.")]
 AttributesOption = Annotated[
     list[str] | None,
     typer.Option(

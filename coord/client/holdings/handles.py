@@ -32,6 +32,7 @@ from coord.client.types import (
     TaskHandle,
     TaskState,
 )
+from coord.common.error_text import fitting_text
 from coord.pb import lock_pb2
 from coord.pb import task_pb2 as pb
 
@@ -254,6 +255,7 @@ class Handles:
 
     async def fail(self, handle: Handle, error: str, *, retry: bool) -> Outcome:
         """Like `complete`, for a failed attempt."""
+        error = fitting_text(error)
         return await self._end(handle, FAIL, pb.FailRequest(), error=error, retryable=retry)
 
     async def release(self, handle: Handle, reason: str = "", delay_ms: int = 0) -> Outcome:

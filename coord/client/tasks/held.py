@@ -18,6 +18,7 @@ from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import CoordError
 from coord.client.transport.retry import Deadline
 from coord.client.types import ClaimedTask, ErrorClass, HeartbeatItem, ItemResult, TaskHandle
+from coord.common.error_text import fitting_text
 from coord.pb import common_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.workflow_pb2 import Commit
@@ -161,13 +162,14 @@ class HeldTasks:
         With `retryable=False`, the task is dead immediately. `error_class` classifies the failure
         more precisely and overrides `retryable`. `retry_after_ms` overrides the backoff. Set
         `fault` if the service protected by the task's limits failed or is overloaded, so that their
-        circuit breakers count it. `charges` works as in `complete`.
+        circuit breakers count it. `charges` works as in `complete`. An `error` of more than 16 KiB
+        is shortened.
         """
         number: Any = int(error_class or 0)
         message = pb.FailItem(
             task_id=task.task_id,
             fencing_token=task.fencing_token,
-            error=error,
+            error=fitting_text(error),
             retryable=retryable,
             retry_after_ms=to_ms(retry_after_ms),
             error_class=number,

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
 from typing import Any, Final
+
+from coord.common import exact_json
 
 # C1 controls and DEL, line separators, marks and overrides of the writing direction, and the
 # surrogates that no encoding accepts. JSON escapes the C0 controls by itself.
@@ -26,7 +27,7 @@ def escape_text(text: str) -> str:
 
 def json_text(value: Any, indent: int | None = None) -> str:
     """Return JSON that parses to the same value. Letters of all scripts stay readable."""
-    text = json.dumps(value, indent=indent, ensure_ascii=False)
+    text = exact_json.dumps(value, indent=indent, ensure_ascii=False)
     return _IN_JSON.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 

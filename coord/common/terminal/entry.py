@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from typing import Any
 
 import typer
 
+from coord.common.terminal.arguments import dash_hint
+from coord.common.terminal.stdout import complete_output
 from coord.common.terminal.text import printable
 
 USAGE = 2
@@ -24,9 +25,10 @@ class WrongUsageError(Exception):
 def run_app(app: typer.Typer, name: str) -> int:
     """Run the command that the arguments of this process name, and return its exit code.
 
-    Raises WrongUsageError, and everything that the command raises."""
+    Raises WrongUsageError, OSError if the output is incomplete, and what the command raises."""
     try:
-        code = app(prog_name=name, standalone_mode=False)
+        with complete_output():
+            code = app(prog_name=name, standalone_mode=False)
     except typer.Abort:
         return INTERRUPTED
     except _PARSER_ERROR as error:
@@ -39,12 +41,6 @@ def run_app(app: typer.Typer, name: str) -> int:
 def complain(message: str) -> None:
     """Print one line on standard error."""
     sys.stderr.write(f"error: {printable(message)}\n")
-
-
-def leave_a_broken_pipe() -> None:
-    """Replace standard output when its reader has left, so that Python does not complain at the
-    end."""
-    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def _is_help(error: Any) -> bool:
@@ -61,4 +57,8 @@ def _usage_line(error: Any) -> str:
     message = message.replace(": Value error, ", ": ")  # what Pydantic puts before the reason
     message = message[:1].lower() + message[1:]
     context = getattr(error, "ctx", None)
-    return message if context is None else f"{message}; see '{context.command_path} --help'"
+    if context is None:
+        return message
+    if type(error).__name__ == "NoSuchOption":
+        message += dash_hint(context, error.option_name)
+    return f"{message}; see '{context.command_path} --help'"

@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperGroup
+
+from coord.common.terminal.arguments import WordsCommand
 
 _TYPE: Final = re.compile(r" <[^<>]*>")
 MAX_SUMMARY: Final = 400
 _DEFAULT: Final = re.compile(r"\[default: \((.*?)\)([;\]])")
 
 
-class PlainCommand(TyperCommand):
+class PlainCommand(WordsCommand):
     """A command with a plain help page."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:

@@ -34,6 +34,7 @@ from coord.client.diagnosis.stalls import with_stall
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.journal_types import is_aside
 from coord.client.tasks.task_types import options_shown, type_warnings
+from coord.common.exact_json import float_if_exact
 from coord.common.textfiles import encoding_of
 
 Json = dict[str, Any]
@@ -461,9 +462,9 @@ def shown_value(name: str, data: bytes) -> Json:
     except UnicodeDecodeError:
         return {f"{name}_base64": base64.b64encode(data).decode()}
     try:
-        value = json.loads(text)
+        value = json.loads(text, parse_float=float_if_exact)
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()  # what MCP can carry
-    except (ValueError, RecursionError):
+    except (TypeError, ValueError, RecursionError):
         return {f"{name}_text": text} | guess
     return {name: value} | guess
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from coord.common.exact_json import float_if_exact
 from coord.workflow.strict_json import reject_constant
 from coord.workflow.syntax.document import MAX_DEPTH, Close, Event, Mark, Open, Scalar, fatal
 
@@ -30,7 +31,7 @@ def json_events(text: str) -> Iterator[Event]:
         elif found[0] == '"' and "\\" not in found:
             yield Scalar(mark, found[1:-1])
         else:
-            yield Scalar(mark, json.loads(found))
+            yield Scalar(mark, json.loads(found, parse_float=float_if_exact))
 
 
 def _check(text: str) -> None:

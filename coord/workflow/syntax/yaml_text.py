@@ -21,6 +21,7 @@ from ruamel.yaml.nodes import ScalarNode
 from ruamel.yaml.reader import ReaderError
 from ruamel.yaml.scanner import Scanner
 
+from coord.common.exact_json import Number, float_if_exact
 from coord.workflow.problems import DefinitionError
 from coord.workflow.syntax.document import MAX_DEPTH, Alias, Close, Event, Mark, Open, Scalar, fatal
 
@@ -34,6 +35,7 @@ _GROUPED: Final = re.compile(
     r"[-+]?(?:0[box].*|(?:[1-9]\d{0,2}(?:_\d{3})+|\d*)"
     r"(?:\.(?:(?:\d{3}_)+\d{1,3}|\d*))?(?:[eE][-+]?\d+)?)"
 )
+_DECIMAL: Final = re.compile(r"(?:\+|(-))?([0-9]*+)\.?([0-9]*+)([eE][-+]?[0-9]+)?")
 _PLAIN: Final = frozenset({f"{_CORE}{name}" for name in ("null", "bool", "int", "float")})
 _DATA: Final = frozenset({f"{_CORE}map", f"{_CORE}seq", "!"})
 _NO_END: Final = "the string that begins here has no closing quote"
@@ -142,7 +144,17 @@ def _scalar(event: Any, reader: YAML) -> Scalar:
         raise fatal(
             f"{event.value[:60]!r} is not a valid {tag.removeprefix(_CORE)}", mark
         ) from None
-    return Scalar(mark, value, anchor)
+    return Scalar(mark, _unrounded(event.value, value), anchor)
+
+
+def _unrounded(text: str, value: object) -> object:
+    """Return the value of a scalar, or its digits as JSON if it is a float that has lost some."""
+    found = _DECIMAL.fullmatch(text.replace("_", "")) if isinstance(value, float) else None
+    if found is None:
+        return value
+    sign, whole, fraction, exponent = found.groups("")
+    exact = float_if_exact(f"{sign}{whole.lstrip('0') or 0}.{fraction or 0}{exponent}")
+    return exact if isinstance(exact, Number) else value
 
 
 def _tagged(event: Any) -> Exception:

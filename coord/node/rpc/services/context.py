@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import field
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
@@ -148,9 +148,12 @@ class Backend:
         refuse: Callable[[Rejected], CallError] = refusal,
         *,
         keep: bool = False,
+        normalize: Callable[[Any], bool] | None = None,
     ) -> tuple[Command, RequestId | None]:
         """Return the command in a call, checked against the limits. Raises CallError. With `keep`,
-        the message stays with the call, because it contains more than the command."""
+        the message stays with the call, because it contains more than the command.
+        `normalize` may change the message before it is checked and logged, and returns whether it
+        did."""
         try:
             message = call.message
             if message is None:
@@ -161,6 +164,8 @@ class Backend:
                 check_bytes(kind, call.raw)
             if has_compressed(kind, message):
                 self._compression.complete(kind, message, self.state.level)
+                call.rewrite(message)
+            if normalize is not None and normalize(message):
                 call.rewrite(message)
             command, request_id = request_in(kind, message)
         except TooManyPartsError as error:

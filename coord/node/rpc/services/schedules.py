@@ -59,7 +59,7 @@ class ScheduleService:
     async def put(self, call: Call) -> bytes:
         """Check the cron expression and its zone, which the state machine cannot do."""
         backend, kind = self._backend, ScheduleKind.PUT_SCHEDULE
-        command, request_id = backend.decode(kind, call)
+        command, request_id = backend.decode(kind, call, normalize=_separate_with_spaces)
         assert isinstance(command, PutSchedule)
         if command.timing.cron and not backend.is_repeat(request_id):
             backend.authorize(call, command)
@@ -195,3 +195,12 @@ def _invalid(error: CronError) -> errors.CallError:
     return errors.CallError(
         errors.Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", str(error), metadata=metadata
     )
+
+
+def _separate_with_spaces(request: pb.PutScheduleRequest) -> bool:
+    """Replace the tabs and the line ending of a crontab's line, which the state machine rejects."""
+    cron = request.spec.cron.rstrip("\r\n").replace("\t", " ")
+    if cron == request.spec.cron:
+        return False
+    request.spec.cron = cron
+    return True
