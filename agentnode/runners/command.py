@@ -370,7 +370,7 @@ class _StderrLines:
             if "items" in report and not isinstance(self.items, str):
                 more = _exact(text)["items"]
                 self.items = (
-                    more if isinstance(more, str) else [*(self.items or ()), *map(_encoded, more)]
+                    more if isinstance(more, str) else [*(self.items or ()), *map(_item, more)]
                 )
         except (ValueError, TypeError, TaskCancelledError) as error:
             self._context.logger.warning("bad @agentnode line", error=str(error))
@@ -404,6 +404,11 @@ def _exact(data: bytes) -> Any:
 
 def _encoded(value: object) -> bytes:
     return exact_json.dumps(value).encode()
+
+
+def _item(value: object) -> bytes:
+    """Encode an item as compactly as the SDK does."""
+    return exact_json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def task_as_json(claim: ClaimedTask) -> bytes:

@@ -36,6 +36,7 @@ from agentnode.errors import (
 )
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.context import AsyncTaskContext
+from agentnode.replay.calls.events import JSON_TEXT
 from coord.client import TaskSpec
 from coord.common import exact_json
 
@@ -143,11 +144,14 @@ class Dialogue:
         names = [signals] if isinstance(signals, str) else [_text(one) for one in signals]
         try:
             event = await self._context.wait_any(
-                *names, timeout_ms=request.get("timeout_ms"), key=request.get("key")
+                *names,
+                returns=JSON_TEXT,
+                timeout_ms=request.get("timeout_ms"),
+                key=request.get("key"),
             )
         except WaitTimeoutError:
             return {"timed_out": True}
-        return {"signal": event.name, "value": event.value}
+        return {"signal": event.name, "value": _parsed(event.value)}
 
     async def _sleep(self, duration_ms: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         await self._context.sleep(duration_ms, key=request.get("key"))
@@ -202,9 +206,13 @@ class _JsonTask(NamedTuple):
         )
 
 
+def _parsed(data: bytes) -> Any:
+    return json.loads(data or b"null", parse_float=exact_json.Number)
+
+
 def _json_or_text(task_id: str, result: bytes) -> Any:
     try:
-        return json.loads(result or b"null", parse_float=exact_json.Number)
+        return _parsed(result)
     except ValueError:
         return result.decode(errors="replace")
 

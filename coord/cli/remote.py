@@ -119,9 +119,12 @@ class Remote:
 
 def _origin(common: Common) -> Origin:
     """Return where the credentials come from. Raises CredentialsError."""
+    token = text_argument(common.token, "--token").strip() if common.token else ""
+    if common.token and not token:
+        note("warning: --token is empty, so the command runs as if it were not given")
     return origin_of(
         common.credentials,
-        token=text_argument(common.token, "--token").strip() if common.token else "",
+        token=token,
         namespace=common.namespace or "",
         endpoints=(common.endpoints or "").split(",") if common.endpoints else (),
     )

@@ -283,6 +283,27 @@ async def test_a_command_in_any_language_waits_too(client: Client) -> None:
     await running
 
 
+async def test_signals_and_children_of_a_command_keep_their_digits(client: Client) -> None:
+    amount = "1.123456789012345678"
+    script = f"""read task; echo '@agentnode {{"wait": "paid"}}' >&2; read signal
+        echo '@agentnode {{"call": "book", "queue": "books", "payload": {amount}}}' >&2; read child
+        echo "[$signal, $child]" """
+    task = await client.tasks.submit("orders")
+    await client.tasks.signal(task.task_id, "paid", amount.encode())
+    config = WorkerConfig(queues=("orders",), slots=1, name="w")
+    worker = Worker(client, ExecRunner(["/bin/sh", "-c", script], dialogue=True), config)
+    running = asyncio.create_task(worker.run())
+    try:
+        (child,) = await client.tasks.claim(["books"], lease_ttl_ms=60_000, wait_ms=20_000)
+        await client.tasks.complete(child, child.payload)
+        result = await client.tasks.result(task.task_id, 20_000)
+    finally:
+        worker.stop()
+        await running
+    signal, answer = json.loads(result, parse_float=str)
+    assert (signal["value"], answer["result"]) == (amount, amount)
+
+
 async def test_the_calls_of_the_client(client: Client) -> None:
     submitted = await client.tasks.submit("q")
     (task,) = await client.tasks.claim(["q"], lease_ttl_ms=60_000, wait_ms=5_000)

@@ -1,5 +1,5 @@
-"""Finds out what each command does with an empty text option. As a script, it prints that as JSON
-for the `coord` on its path, which can be a release."""
+"""Finds out what each command does with an empty text option. As a script, it takes and prints
+JSON, and uses the `coord` on its path, which can be a release."""
 
 from __future__ import annotations
 
@@ -67,4 +67,4 @@ def outcomes(lines: dict[str, tuple[list[str], list[str]]]) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    json.dump(outcomes(json.load(sys.stdin)), sys.stdout)
+    json.dump(outcomes(json.loads(sys.argv[1])), sys.stdout)

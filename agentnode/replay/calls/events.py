@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.ports import JournalEntry, JournalState
@@ -16,6 +16,10 @@ class Event(NamedTuple):
 
     name: str
     value: Any
+
+
+JSON_TEXT: Final = object()
+"""As `returns`, requires JSON like `Any`, but gives its bytes, whose numbers are not rounded."""
 
 
 class SleepOptions(TypedDict, total=False):
@@ -48,4 +52,7 @@ def event_of(entry: JournalEntry, returns: Any) -> Event:
     WaitTimeoutError if none came in time."""
     if entry.state is JournalState.TIMED_OUT:
         raise WaitTimeoutError(f"wait {entry.key!r} timed out before a signal arrived")
+    if returns is JSON_TEXT:
+        signal_value(entry, Any)
+        return Event(entry.signal, entry.outcome)
     return Event(entry.signal, signal_value(entry, returns))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import operator
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -165,7 +166,7 @@ def _exported(path: Path) -> Iterator[tuple[bytes | None, AuditRecord]]:
             fields = json.loads(line)
             previous_hash = fields.pop("previous_hash", None)
             fields["hash"] = bytes.fromhex(fields["hash"])
-            record = AuditRecord(**fields)
+            record = AuditRecord(**fields | {"number": operator.index(fields["number"])})
             yield previous_hash and bytes.fromhex(previous_hash), record
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
             raise CommandError(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, cast
@@ -20,6 +21,7 @@ from coord.common import exact_json
 _PAYLOADS: Final = ("payload", "payload_base64")
 _NAMES: Final = ("queue", *_PAYLOADS, *FLAGS)
 _OBJECTS: Final = {"labels", "resources", "limits"}
+_ONE_PER_LINE: Final = "; each line must be one whole object: convert a list with `jq -c '.[]'`"
 
 
 class BadLineError(Exception):
@@ -59,10 +61,13 @@ def _object(line: str) -> dict[str, Any]:
         found = json.loads(line, parse_float=exact_json.Number)
     except RecursionError:
         raise BadLineError("invalid JSON: nested too deeply") from None
+    except json.JSONDecodeError as error:
+        hint = _ONE_PER_LINE if line.strip() == "{" or line.lstrip().startswith("[") else ""
+        raise BadLineError(f"invalid JSON at column {error.colno}: {error.msg}{hint}") from None
     except ValueError as error:
         raise BadLineError(f"invalid JSON: {error}") from None
     if not isinstance(found, dict):
-        raise BadLineError("expected a JSON object")
+        raise BadLineError(f"expected a JSON object{_ONE_PER_LINE}")
     given = {name.replace("-", "_"): value for name, value in found.items()}
     unknown = next((name for name in given if name not in _NAMES), None)
     if unknown is not None:
@@ -105,13 +110,19 @@ def _option(name: str, value: object) -> object:
         return _text(name, value)
     if name in CHOICES:
         value = _text(name, value)
-    elif type(value) is not int:
+    elif type(value := _whole(value)) is not int:
         raise BadLineError(f"{name} must be an integer, not {value!r}")
     parse: Callable[[Any], int] = annotation.__metadata__[0].parser
     try:
         return parse(value)
     except typer.BadParameter as error:
         raise BadLineError(f"{name} {error.message}") from None
+
+
+def _whole(value: object) -> Any:
+    """Return 2.0 as 2, because pandas writes integers that way in a column that has gaps."""
+    found = isinstance(value, exact_json.Number) and re.fullmatch(r"(-?\d{1,20})\.0+", value.text)
+    return int(found[1]) if found else value
 
 
 def _labels(value: object) -> Mapping[str, str]:
@@ -132,6 +143,7 @@ def _conditions(value: object) -> list[str]:
 def _amounts(name: str, value: object) -> Mapping[str, int]:
     if not isinstance(value, dict):
         raise BadLineError(f'{name} must be an object, such as {{"name": 1}}')
+    value = {key: _whole(amount) for key, amount in value.items()}
     for key, amount in value.items():
         if type(amount) is not int or not 1 <= amount <= AMOUNT:
             raise BadLineError(f"{name}: {key!r} must be a positive integer, not {amount!r}")

@@ -54,6 +54,13 @@ def invoke(*arguments: str, env: dict[str, str] | None = None) -> Result:
     return CliRunner().invoke(cli.app, list(arguments), env=env)
 
 
+def test_exec_warns_of_options_that_the_command_does_not_get(served: list[Any]) -> None:
+    assert "takes --name for itself" in invoke("exec", "--queues=q", "cat", "--name", "x").output
+    assert "warning" not in invoke("exec", "--queues=q", "--", "cat", "--name", "x").output
+    assert "warning" not in invoke("exec", "--queues=q", "cat", "--parent-pid", "1").output
+    assert len(served) == 3
+
+
 def test_run_passes_everything_on(served: list[tuple[Any, WorkerConfig, str]]) -> None:
     result = invoke(
         "run",
@@ -258,7 +265,7 @@ def test_resources_of_several_processes_get_a_warning_with_the_total(
     monkeypatch.setattr(cli.Supervisor, "run", AsyncMock(return_value=0))
 
     def output(options: str, exit_code: int = 0) -> str:
-        arguments = f"{line} --queues a {options}".split()
+        arguments = line.replace(" ", f" --queues a {options} ").split()
         with patch.dict(os.environ), patch("sys.argv", ["agentnode", *arguments]):
             result = invoke(*arguments)
         assert result.exit_code == exit_code, result.output

@@ -247,3 +247,13 @@ async def test_a_command_leaves_facts_and_items_to_its_workflow() -> None:
     wrong = """echo '@agentnode {"items": "a.txt"}' >&2"""
     task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
     assert "items is a single str" in task.errors[0][0]
+
+
+async def test_numbers_keep_their_digits_on_the_way_through_a_command() -> None:
+    value = '{"amount": 1.123456789012345678}'
+    say = f"""echo '@agentnode {{"items": [{value}], "checkpoint": {value}}}' >&2; cat"""
+    place = pb.WorkflowPart(workflow_id="w", node="n")
+    task = await run_one(shell(say), value.encode(), workflow=place)
+    assert f'"payload": {value}'.encode() in task.results[0]
+    assert task.commit == pb.Commit(items=[pb.MapItem(payload=value.replace(" ", "").encode())])
+    assert (await run_one(shell(f"{say}; exit 1"), workflow=place)).checkpoint == value.encode()

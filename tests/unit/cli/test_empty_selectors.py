@@ -2,11 +2,13 @@
 A new command or text parameter fails here until it is refused, or listed as harmless."""
 
 import asyncio
+import shlex
 from typing import get_args
 
 import pytest
 
 from tests.support.cli import Cli
+from tests.support.empty_options import outcomes
 from tests.unit.cli.test_bad_input import ALL, GIVEN, REMOTE, is_argument, one_line, option_of
 
 READERS = """approvals check cost dead-letters explain export files find follow get graph history
@@ -23,10 +25,15 @@ LOCAL = [one for one in ALL if one.words[0] == "local" and one.words[1] not in {
 
 def is_selector(command, name):
     special = {
+        "coord certificate revoke --until": False,
+        "coord deployment set --move-from": False,
+        "coord leader transfer TARGET": False,
+        "coord limit pause --until": False,
         "coord lock release --holder": True,
         "coord queue clear-cache --type": False,
         "coord quota namespace NAME": False,
         "coord task fail --error": False,
+        "coord topic consume --subscription": False,
     }
     describes_a_task = command.path in {"coord task submit", "coord schedule put"}
     if command.words[-1] in READERS.split() or (describes_a_task and name.startswith("--")):
@@ -78,9 +85,36 @@ def test_a_move_of_an_empty_run_moves_nothing(monkeypatch, capsys, option):
     [
         (("deployment", "move", "1", ""), "--unpin"),
         (("kv", "del", "", "--prefix"), "--all"),
-        (("leader", "transfer", ""), "omit it"),
+        (("local", "restart", ""), "omit it"),
         (("history", "disable", "--queue", ""), "omit it"),
     ],
 )
 def test_the_refusal_says_how_to_ask_for_the_default(monkeypatch, capsys, words, remedy):
     assert remedy in one_line(Cli(monkeypatch, capsys)(*words), 2)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "blob delete b --workflow w --task ''",
+        "blob delete b --task t1 --workflow ''",
+        "deployment move 1 --unpin ''",
+        "deployment move 1 2 --task t1 --workflow ''",
+        "deployment move 1 2 --workflow w --task ''",
+        "history erase t1 --queue ''",
+        "history erase --queue q ''",
+        "kv del --all ''",
+        "schedule backfill s --cancel --from ''",
+        "schedule backfill s --cancel --to ''",
+        "token create --user bob --node ''",
+        "token create --node n4 --user ''",
+        "workflow upgrade d --all ''",
+        "workflow upgrade d --state paused ''",
+        "workflow upgrade d --where a=1 ''",
+        "workflow upgrade w d --state ''",
+    ],
+)
+def test_an_empty_value_is_accepted_if_another_names_the_target(line):
+    words = shlex.split(line)
+    is_option = words[-2].startswith("--") and words[-2] not in {"--unpin", "--all"}
+    assert outcomes({line: (words[: -1 - is_option], words)}) == {line: "default"}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from coord.cli.keys.lock import _SEPARATOR, _names_and_command
+from coord.cli.keys.lock import _names_and_command
 
 
 @pytest.mark.parametrize(
@@ -19,6 +19,7 @@ from coord.cli.keys.lock import _SEPARATOR, _names_and_command
     ],
 )
 def test_the_arguments_are_split(line, names, command, warns, capsys):
-    words = line.replace("--", _SEPARATOR).split()
-    assert _names_and_command(words) == (names.split(), command.split())
+    before, separator, _ = line.partition("--")
+    words, at = line.replace("--", "").split(), len(before.split()) if separator else 0
+    assert _names_and_command(words, at) == (names.split(), command.split())
     assert ("warning" in capsys.readouterr().err) == warns
