@@ -18,7 +18,9 @@ SHARED = (
     "coord.common.advice",
     "coord.common.checksum",
     "coord.common.durations",
+    "coord.common.error_text",
     "coord.common.escapes",
+    "coord.common.exact_json",
     "coord.common.following_wait",
     "coord.common.json_counts",
     "coord.common.request_defaults",
@@ -60,7 +62,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.textfiles": (),
     "coord.common.threads": (),
     "coord.common.durations": (),
+    "coord.common.error_text": (),
     "coord.common.escapes": (),
+    "coord.common.exact_json": (),
     # Certificates, tokens and passwords.
     "coord.security": (),
     # Makes all gRPC channels, and opens all ports.

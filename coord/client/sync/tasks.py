@@ -227,7 +227,8 @@ class Tasks:
         With `retryable=False`, the task is dead immediately. `error_class` classifies the failure
         more precisely and overrides `retryable`. `retry_after_ms` overrides the backoff. Set
         `fault` if the service protected by the task's limits failed or is overloaded, so that their
-        circuit breakers count it. `charges` works as in `complete`."""
+        circuit breakers count it. `charges` works as in `complete`. An `error` of more than 16 KiB
+        is shortened."""
         return self._loop.run(
             self._inner.fail(
                 task,

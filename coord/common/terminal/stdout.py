@@ -6,7 +6,7 @@ import io
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, redirect_stdout, suppress
 from typing import Any
 
 
@@ -26,11 +26,13 @@ def complete_output() -> Iterator[None]:
     error of its own, that one takes precedence."""
     stream: Any = sys.stdout
     # Under PYTHONUNBUFFERED, text goes straight to a raw file, and partial writes are ignored.
-    if stream is sys.__stdout__ and type(getattr(stream, "buffer", None)) is io.FileIO:
+    is_raw = type(getattr(stream, "buffer", None)) is io.FileIO
+    if is_raw and sys.stdout is sys.__stdout__:
         file = _WholeWrites(stream.fileno(), "w", closefd=False)
-        sys.stdout = io.TextIOWrapper(file, stream.encoding, stream.errors, write_through=True)
+        stream = io.TextIOWrapper(file, stream.encoding, stream.errors, write_through=True)
     try:
-        yield
+        with redirect_stdout(stream):
+            yield
     except BaseException:
         with suppress(OSError):
             _flush()

@@ -43,7 +43,7 @@ def test_every_json_input_reaches_the_client_with_its_digits(monkeypatch, capsys
                 continue  # a handle is looked up first
             cli.client.replies = defaultdict(lambda: CommandError("asked"))
             cli.client.calls.clear()
-            words = command.good(name)
+            words = ["t1" if word == "x" else word for word in command.good(name)]
             if command.path == "coord schedule put" and name == "given":
                 words = ["schedule", "put", "s", "--every", "1h", "--workflow", "w"]
             if command.path == "coord queue clear-cache":

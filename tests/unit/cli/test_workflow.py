@@ -299,7 +299,7 @@ def test_an_explanation_names_what_a_node_waits_for(cli: Cli) -> None:
             (
                 "complete",
                 ("r1", "plan", b""),
-                {"facts": {}, "items": ["a", {"n": 1}], "reason": ""},
+                {"facts": {}, "items": [b'"a"', b'{"n": 1}'], "reason": ""},
             ),
             NodeState.DONE,
         ),
