@@ -130,9 +130,12 @@ class Remote:
 
 def _origin(common: Common) -> Origin:
     """Return where the credentials come from. Raises CredentialsError."""
+    token = text_argument(common.token, "--token").strip() if common.token else ""
+    if common.token and not token:
+        note("warning: --token is empty, so the command runs as if it were not given")
     return origin_of(
         common.credentials,
-        token=text_argument(common.token, "--token").strip() if common.token else "",
+        token=token,
         namespace=common.namespace or "",
         endpoints=(common.endpoints or "").split(",") if common.endpoints else (),
     )
@@ -146,7 +149,6 @@ Body = Callable[Concatenate[Remote, P], Awaitable[None]]
 def remote(
     app: typer.Typer,
     name: str,
-    cls: type[PlainCommand] = PlainCommand,
     *,
     store: FindStore = _usual_store,
 ) -> Callable[[Body[P]], Body[P]]:
@@ -176,7 +178,7 @@ def remote(
         vars(command)["__signature__"] = inspect.Signature(keyword_only)
         command.__annotations__ = {p.name: p.annotation for p in parameters}
         command.__doc__ = body.__doc__
-        app.command(name, cls=cls)(command)
+        app.command(name, cls=PlainCommand)(command)
         return body
 
     return register
