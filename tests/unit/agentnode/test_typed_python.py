@@ -6,6 +6,7 @@ import sys
 from collections.abc import AsyncIterable, AsyncIterator, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import date
+from itertools import islice
 from typing import Annotated, Generic, NotRequired, Protocol, TypedDict, TypeVar
 
 import pydantic
@@ -206,3 +207,20 @@ async def test_callbacks_may_name_types_that_only_type_checkers_know(app):
     await app.deploy(work, middleware=[names["timed"]], record_inputs=names["redact"])
     assert (await app.result(), seen) == ("load", {"timed", "redact"})
     assert effect_of(names["redact"], (), {}, "too few arguments").had_no_effect(TypeError())
+
+
+@pytest.mark.parametrize(("fixed", "batches"), [(False, [[1, 2]] * 3), (True, [[1, 2], [3]])])
+async def test_a_batching_loop_needs_iter_as_the_upgrade_page_says(cluster, fixed, batches):
+    agent = Agent(strict=True)
+
+    @agent.task()
+    async def load(rows: Iterable[int]) -> list[list[int]]:
+        found = []
+        if fixed:
+            rows = iter(rows)
+        while len(found) < 3 and (batch := list(islice(rows, 2))):
+            found.append(batch)
+        return found
+
+    cluster.work(agent)
+    assert await (await load.submit([1, 2, 3])).result() == batches
