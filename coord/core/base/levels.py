@@ -353,6 +353,8 @@ VITALS_LEVEL: Final = 13
 # Level 14
 BACKUP_BRANCHES_LEVEL: Final = 14
 """The cluster records which leaders wrote its backups, and their files name them."""
+POSTPONED_WORK_LEVEL: Final = 14
+"""Keys, schedules and locks do not wait for cleanups that a long-delayed child holds up."""
 IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
 PURGED_BUDGETS_LEVEL: Final = 14

@@ -27,6 +27,7 @@ from coord.core.run_locks.deadlocks import Search
 from coord.core.run_locks.state import RunLockTables
 from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.leases import take_back
+from coord.core.tasks.covering import waits_of
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.states import CANCELLED, COMPLETED
 
@@ -53,6 +54,8 @@ def do_due(ctx: Context, tables: RunLockTables, max_steps: int) -> int:
             postponed.append(at)
         elif not at[1]:
             done += _review_task(ctx, tables, at[0])
+            if len(tables.blocks.working) and waits_of(ctx, tables.tasks, at[0]):
+                tables.tasks.family.controls.make_due(at[0])  # the work may be postponed
         elif at in tables.blocks.rows:
             _review_block(ctx, tables, at)
         if tables.locks.admitting:

@@ -145,7 +145,11 @@ class Controls:
         """Make a task or workflow due, if any row depends on it."""
         matters = serial in self.exits or serial in self.active.rows or self.held.newest(serial)
         matters = matters or serial in self.covered or serial in self.kept or serial in self.exiting
-        if (matters or serial in self.pauses) and serial not in self.due:
+        if matters or serial in self.pauses:
+            self.make_due(serial)
+
+    def make_due(self, serial: int) -> None:
+        if serial not in self.due:
             self.due.insert(serial, True)
 
     @property

@@ -13,7 +13,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.levels import OUTLASTING_LEVEL
+from coord.core.base.levels import OUTLASTING_LEVEL, POSTPONED_WORK_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import EventKind
 from coord.core.locks.blocks import MAX_WAIT_MS, NOT_BEGUN, BlockId, Stage
@@ -35,6 +35,7 @@ from coord.core.tasks.tables import TaskTables
 
 _MAX_BLOCKS: Final = 16  # that cover one child; the innermost ones count
 _MAX_KEEPERS: Final = 64  # of one turn, that a check examines
+_MAX_DEPTH: Final = 64  # of the callers that learn of a change
 _IMMEDIATELY: Final = 1  # how `clean_up_after_ms=0` is stored
 
 
@@ -76,6 +77,29 @@ def set_covers(tables: TaskTables, serial: int, covers: tuple[BlockId, ...]) -> 
             controls.review(at[0])
         elif not blocks.working_under(at):
             blocks.task_ended(at[0])
+
+
+def waits_of(ctx: Context, tables: TaskTables, serial: int) -> list[tuple[BlockId, int]]:
+    """Return the turns and blocks of a run that have begun to wait, with their deadlines."""
+    if ctx.level < POSTPONED_WORK_LEVEL:
+        return []
+    kept, blocks = tables.family.controls.kept.get(serial), tables.locks.blocks
+    waits = [one for at in blocks.of(serial) for one in blocks.open_waits(at)]
+    waits += [(0, kept.until_ms)] if kept else []
+    return [((serial, number), until_ms) for number, until_ms in waits]
+
+
+def review_waiters(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """Make the runs due that wait for a task or its callers, because it may have become idle."""
+    controls, below = tables.family.controls, serial
+    owners: dict[int, None] = {}
+    for _ in range(_MAX_DEPTH if controls.covered.size else 0):
+        owners.update({owner: None for owner, _ in controls.covered.get(below) or ()})
+        if not (below := controls.active.rows.get(below) or 0):
+            break
+    for owner in owners:
+        if owner != serial and waits_of(ctx, tables, owner):
+            controls.make_due(owner)
 
 
 def note_start(ctx: Context, tables: TaskTables, serial: int) -> None:

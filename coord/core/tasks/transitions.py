@@ -32,7 +32,7 @@ from coord.core.tasks.attempts.hard_budgets import await_refused, stop_awaiting
 from coord.core.tasks.attempts.requests import settle_lease
 from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
 from coord.core.tasks.cache.state import takes_turns
-from coord.core.tasks.covering import keeper_ahead, yield_key
+from coord.core.tasks.covering import keeper_ahead, review_waiters, yield_key
 from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
 from coord.core.tasks.parking import is_kept_from_workers
@@ -115,6 +115,8 @@ def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bo
     controls, starts_by_ms = tables.family.controls, 0
     controls.held.discard(task.serial)
     mark_active(tables, task.serial)
+    if task.state is SCHEDULED:
+        review_waiters(ctx, tables, task.serial)
     if controls.kept.size:
         yield_key(ctx, tables, task)
     if task.serial in controls.pending.rows:

@@ -14,7 +14,7 @@ from coord.core.base.request import EventKind
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.causes import Cause, note_cause
-from coord.core.tasks.covering import keeper_ahead
+from coord.core.tasks.covering import keeper_ahead, review_waiters
 from coord.core.tasks.flows import Halt
 from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import cancel
@@ -53,6 +53,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     tables.mail.suspended(task)
     if tables.locks.blocks.rows.size and not wait.ends_at_ms:
         tables.locks.blocks.review((task.serial, 0))  # it may complete a deadlock
+    if tables.family.controls.covered.size:
+        review_waiters(ctx, tables, task.serial)
     enter(ctx, tables, queue, task)
     arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))
