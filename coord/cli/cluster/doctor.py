@@ -14,6 +14,7 @@ import typer
 from coord.cli.cluster.doctor_checks import (
     MAX_SCHEDULES,
     MAX_STALLED,
+    OF_ONE_TOPIC,
     STALLED_CLEANUP_MS,
     Evidence,
     Finding,
@@ -30,6 +31,7 @@ from coord.client.auth_types import TokenInfo
 from coord.client.diagnosis.split_brain import compare_histories
 from coord.client.diagnosis.unserved import unserved_runs
 from coord.client.owned.unowned import unowned_data
+from coord.client.tasks.parked import count_parked
 from coord.client.tasks.stalled import runs_with_stalled_cleanups
 from coord.client.transport.errors import (
     CoordError,
@@ -43,6 +45,10 @@ from coord.common.terminal.text import counted
 T = TypeVar("T")
 
 _NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
+
+# These checks never fail --strict, on which deploys rely, because the cluster itself is healthy.
+_NOT_FAULTS: Final = ("objects", "runs")
+_MAX_TOPICS: Final = 10_000
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
 _NOT_READER: Final = Missing("permission denied", "Run this as a user with the role `reader`.")
@@ -60,17 +66,17 @@ async def doctor(
         typer.Option(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
-            "split brain are exempt if you lack permission to run them. The check of object counts "
-            "is always exempt.",
+            "split brain are exempt if you lack permission to run them. The checks of object "
+            "counts and of dead or parked runs are always exempt.",
         ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
-    certificates, tokens, quotas, object counts, backups, schedules, cleanups, pinned runs, the hold
-    after a restore, and data that no declaration owns. Works without a leader. Exits with 1 if it
-    finds a problem, and with 3 if no node responds."""
+    certificates, tokens, quotas, object counts, backups, schedules, cleanups, pinned runs, dead and
+    parked runs, the hold after a restore, and data that no declaration owns. Works without a
+    leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -84,7 +90,7 @@ async def doctor(
     passed = all(
         one.status in tolerated or (one.status is Status.SKIPPED and one.check in exempt)
         for one in findings
-        if one.check != "objects"  # being close to a limit is not a fault
+        if one.check not in _NOT_FAULTS
     )
     if cli.out.is_json:
         cli.out.json(
@@ -126,12 +132,15 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
         )
         evidence.unserved = await _or_missing(unserved_runs(client))
+        evidence.parked = await _or_missing(count_parked(client))
         quota = await _or_missing(client.cluster.quota())
         evidence.counts = quota if isinstance(quota, Missing) else quota.counts
+        if not isinstance(quota, Missing) and any(x.kind == OF_ONE_TOPIC for x in quota.counts):
+            evidence.topics = await _or_missing(client.topics.list(limit=_MAX_TOPICS))
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
-        evidence.counts = evidence.partial = _NO_LEADER
+        evidence.counts = evidence.parked = evidence.partial = _NO_LEADER
     evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 

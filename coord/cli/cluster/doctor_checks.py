@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import math
 import statistics
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -24,6 +25,8 @@ from coord.client.cluster_types import (
 from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.schedules.types import Schedule
+from coord.client.tasks.parked import ParkedCounts
+from coord.client.topics.types import TopicInfo
 from coord.client.types import QueueInfo, RetentionPolicy
 from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
@@ -48,6 +51,7 @@ TOKEN_WARNING_MS: Final = 3 * DAY_MS
 MAX_SCHEDULES: Final = 10_000
 STALLED_CLEANUP_MS: Final = 3_600_000
 MAX_STALLED: Final = 10
+OF_ONE_TOPIC: Final = "subscriptions_of_one_topic"  # the kind of an ObjectCount
 _MAX_SHOWN: Final = 10
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
 _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
@@ -124,6 +128,8 @@ class Evidence:
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
+    parked: ParkedCounts | Missing = field(default_factory=lambda: ParkedCounts(Counter(), True))
+    topics: Sequence[TopicInfo] | Missing = ()  # only if one has many subscriptions
     comparison: Comparison = field(default_factory=Comparison)
     partial: Missing | None = None  # why `status` may come from a log that is not replayed yet
 
@@ -660,10 +666,24 @@ def _objects(evidence: Evidence) -> Iterator[Result]:
         if one.count >= NEARLY_FULL * one.limit:
             yield Result(
                 Status.WARNING,
-                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}",
+                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}"
+                + _fullest_owner(evidence, one),
                 "Delete those that you no longer need. At the limit, new ones are rejected.",
             )
     yield Result(Status.OK, "no limit on the number of objects is reported as nearly reached")
+
+
+def _fullest_owner(evidence: Evidence, count: ObjectCount) -> str:
+    """Name a queue or topic that accounts for a count. The counts cover all namespaces, so the
+    current one may have none."""
+    owners: list[tuple[int, str]] = []
+    if count.kind == "tasks" and not isinstance(evidence.queues, Missing):
+        owners = [(one.kept, f"queue {one.queue!r}") for one in evidence.queues if one.kept]
+    elif count.kind == OF_ONE_TOPIC and not isinstance(evidence.topics, Missing):
+        full = [x for x in evidence.topics if x.subscription_count >= NEARLY_FULL * count.limit]
+        owners = [(one.subscription_count, f"topic {one.name!r}") for one in full]
+    objects, owner = max(owners, default=(0, ""))
+    return f"; {owner} has {objects:,}" if owner else ""
 
 
 def _backups(evidence: Evidence) -> Iterator[Result]:
@@ -788,6 +808,46 @@ def _releases(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, "no pinned run lacks a worker")
 
 
+def _runs(evidence: Evidence) -> Iterator[Result]:
+    queues, parked = evidence.queues, evidence.parked
+    if isinstance(parked, Missing):
+        yield _skipped("parked runs", parked)
+    else:
+        yield from _by_queue(parked.by_queue, "parked", is_exact=parked.is_complete)
+        if not parked.is_complete:
+            why = Missing("there are too many tasks", "Search all with `coord task parked`.")
+            yield _skipped("older parked runs", why)
+    if isinstance(queues, Missing):
+        yield _skipped("dead runs", queues)
+    else:
+        yield from _by_queue(Counter({one.queue: one.dead for one in queues if one.dead}), "dead")
+        if not isinstance(parked, Missing) and parked.is_complete:
+            yield Result(Status.OK, "no queue has dead or parked runs")
+
+
+def _by_queue(counts: Counter[str], state: str, *, is_exact: bool = True) -> Iterator[Result]:
+    """Warn of the queues with the most dead or parked tasks, and sum up the others."""
+
+    def warning(where: str, count: int, queue: str | None) -> Result:
+        of_queue = "--queue", queue
+        advice = (
+            f"See their errors with {cited('coord task list', of_queue, ('--state', 'dead'))}. "
+            "They run again only after `coord task retry`."
+            if state == "dead"
+            else f"See why with {cited('coord task parked', of_queue)}. "
+            "They continue only after a corrected deploy or `coord task resolve`."
+        )
+        tasks = counted(count, f"{state} task")
+        return Result(Status.WARNING, f"{where} {'' if is_exact else 'at least '}{tasks}", advice)
+
+    ranked = counts.most_common()
+    shown = len(ranked) if len(ranked) <= _MAX_SHOWN else _MAX_SHOWN - 1
+    for queue, count in ranked[:shown]:
+        yield warning(f"queue {queue!r} has", count, queue)
+    if rest := [count for _, count in ranked[shown:]]:
+        yield warning(f"{len(rest):,} more queues have", sum(rest), None)
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
     "split-brain": _split_brain,
@@ -811,4 +871,5 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "schedules": _schedules,
     "cleanups": _cleanups,
     "releases": _releases,
+    "runs": _runs,
 }

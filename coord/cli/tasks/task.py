@@ -29,8 +29,11 @@ from coord.cli.tasks.retry import retry
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.task_types import types
 from coord.cli.tasks.views import (
+    ROOT_ROW,
     ROW,
     STATES,
+    awaited_cells,
+    awaited_json,
     explanation_facts,
     explanation_json,
     task_facts,
@@ -56,7 +59,7 @@ from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.journal_types import LOCK_SIGNAL
-from coord.client.tasks.listing import list_roots
+from coord.client.tasks.listing import awaited_by_roots, list_roots
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -165,7 +168,11 @@ async def list_tasks(
     after: Annotated[str, typer.Option(metavar="TASK", help="Show only tasks after this id.")] = "",
     roots: Annotated[
         bool,
-        typer.Option("--roots", help="Show only outermost tasks: no children or workflow nodes."),
+        typer.Option(
+            "--roots",
+            help="Show only outermost tasks, without children or workflow nodes, and what each "
+            "waits for.",
+        ),
     ] = False,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
@@ -189,14 +196,23 @@ async def list_tasks(
             stale=allowed,
         )
         counts_lost = await counts_lost_leases(client, tasks)
+        before = tasks[limit].task_id if len(tasks) > limit else ""
+        awaited = (
+            await awaited_by_roots(client, tasks[:limit], queue=queue, before=before, stale=allowed)
+            if roots
+            else None
+        )
     tasks = cli.cut(tasks, limit, lambda last: f"--after {last.task_id}")
     if cli.out.is_json:
-        cli.out.json(
-            {"tasks": [task_json(task) for task in tasks], **cli.more_json, **age_json(allowed)}
-        )
+        shown = [{**task_json(task), **awaited_json(task, awaited)} for task in tasks]
+        cli.out.json({"tasks": shown, **cli.more_json, **age_json(allowed)})
     else:
         nothing = "no matching tasks" if queue or states or after or roots else "no tasks"
-        cli.out.table(ROW, [task_row(task, counts_lost=counts_lost) for task in tasks], nothing)
+        rows = [
+            (*task_row(task, counts_lost=counts_lost), *awaited_cells(task, awaited))
+            for task in tasks
+        ]
+        cli.out.table(ROOT_ROW if roots else ROW, rows, nothing)
     show_age(allowed)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any
@@ -10,10 +10,12 @@ from typing import Any
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL
+from coord.client.tasks.awaited import wait_text
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.remedies import remedy_for
 from coord.common.terminal.text import duration, gist
+from coord.pb.task_pb2 import Awaited
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
 
@@ -240,6 +242,19 @@ ROW = (
     Column("submitted", rank=5),
     Column("note", rank=1, wraps=True),
 )
+ROOT_ROW = (*ROW, Column("waits for", wraps=True))
+
+
+def awaited_cells(task: Task, awaited: Mapping[str, Sequence[Awaited]] | None) -> list[str]:
+    """Return the cells that `ROOT_ROW` adds. `awaited` is None in a listing of all tasks."""
+    return [] if awaited is None else [gist(wait_text(awaited.get(task.task_id, ())))]
+
+
+def awaited_json(task: Task, awaited: Mapping[str, Sequence[Awaited]] | None) -> dict[str, Any]:
+    if awaited is None:
+        return {}
+    chain = awaited.get(task.task_id, ())
+    return {"awaited": [{"kind": x.kind, "name": x.name, "task_id": x.task_id} for x in chain]}
 
 
 def explanation_json(task_id: str, found: TaskExplanation, task: Task | None) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from coord.client.bulk.types import TaskFilter
 from coord.client.history.convert import gaps_from, run_from
 from coord.client.history.history import LIST_RUNS
 from coord.client.history.types import RunPage
-from coord.client.paging import Pager
+from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.errors import UnimplementedError
@@ -66,6 +66,35 @@ async def list_roots(
             page = await still_there(client._core, page, None, omit=omit_large)
             pager.discount(len(reply.tasks) - len(page))
         found += page
+    return found
+
+
+async def awaited_by_roots(
+    client: Client, listed: Sequence[Task], *, queue: str, before: str, stale: Stale | None
+) -> dict[str, Sequence[pb.Awaited]]:
+    """Return what the unfinished tasks from `list_roots` wait for, with one request for each 100.
+    Only a search reports that, and it reads backward from the task `before`, or from the newest."""
+    wanted = {one.task_id: one for one in listed if not one.finished}
+    oldest = min([one.create_revision for one in wanted.values()], default=0)
+    request = pb.ListTasksRequest(
+        queue=queue,
+        states=sorted({pb.TaskState.Name(int(one.state)) for one in wanted.values()}),
+        limit=PAGE_ROWS,
+        after_task_id=before,
+        omit_payload=True,
+        search=pb.TaskSearch(summarize=True),
+        roots=True,
+    )
+    core, found = client._core, dict[str, Sequence[pb.Awaited]]()
+    while wanted:
+        reply = await core.ask(LIST_TASKS, request, core.deadline(None), stale)
+        for one in reply.tasks:
+            task = wanted.pop(one.task_id, None)
+            if task is not None and task.state == one.state:  # or it has continued meanwhile
+                found[one.task_id] = one.awaited
+        if not reply.next_task_id or any(one.create_revision < oldest for one in reply.tasks):
+            break
+        request.after_task_id = reply.next_task_id
     return found
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from coord.client import (
     Client,
@@ -40,6 +41,7 @@ _OLD_VALUES: Final = (
     " holds the lock until you accept that outcome with --keep"
 )
 _UNCLAIMED: Final = (TaskState.READY, TaskState.SCHEDULED, TaskState.SUSPENDED)
+_MAX_COUNTED_PAGES: Final = 4
 
 
 async def parked_tasks(
@@ -65,6 +67,28 @@ async def parked_tasks(
                 yield task
         if not (before := page.next_before):
             return
+
+
+class ParkedCounts(NamedTuple):
+    """The parked tasks of each queue. Unless `is_complete`, there may be more in any queue."""
+
+    by_queue: Counter[str]
+    is_complete: bool
+
+
+async def count_parked(client: Client) -> ParkedCounts:
+    """Count the parked tasks among the newest ones, with a bounded number of requests. Most are
+    ready, so those are searched separately from the runs that sleep or wait."""
+    by_queue, is_complete = Counter[str](), True
+    for states in _UNCLAIMED[:1], _UNCLAIMED[1:]:
+        before = ""
+        for _ in range(_MAX_COUNTED_PAGES):
+            page = await client.tasks.search(states=states, parked=True, limit=500, before=before)
+            by_queue.update([one.queue for one in page.tasks])
+            if not (before := page.next_before):
+                break
+        is_complete &= not before
+    return ParkedCounts(by_queue, is_complete)
 
 
 def reason_text(task: Task) -> str:

@@ -1,14 +1,13 @@
-"""One-line forms of arguments and waits. All results are plain text, which templates escape."""
+"""One-line forms of arguments. All results are plain text, which templates escape."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Iterator
+from typing import Final
 
 from coord.common.pointers import is_pointer
-from coord.pb.task_pb2 import Awaited
 from coord.web.dashboard.formats import gist
 
 _READ_BYTES: Final = 512
@@ -20,43 +19,6 @@ _JSON_START: Final = re.compile(
 _TOKEN: Final = re.compile(
     r'"((?:[^"\\]+|\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])*)("|.*)|[][{},:]|[^][{},:"\s]+', re.DOTALL
 )
-_WAITS: Final = {
-    "pause": "paused",
-    "queue": "paused queue",
-    "key": "concurrency key",
-    "message": "a message in",
-    "board": "board key",
-    "worker": "a worker",
-    "reply": "a reply from",
-    "timer": "a timer",
-    "retry": "its next attempt",
-    "hold": "cluster on hold",
-    "cleanup": "an earlier run's cleanup",
-    "exit": "the end of its run",
-}
-
-
-class Wait(NamedTuple):
-    """What a run waits for. `child` is the descendant through which it does so."""
-
-    what: str
-    name: str
-    child: Awaited | None
-
-
-def wait_of(chain: Sequence[Awaited]) -> Wait | None:
-    """Return the end of a chain. `what` is empty if that is a child that is at work."""
-    if not chain:
-        return None
-    last = chain[-1]
-    if last.task_id:
-        return Wait("", "", last)
-    what = _WAITS.get(last.kind, last.kind)
-    return Wait(
-        what if last.name else what.removesuffix(" from"),
-        last.name,
-        chain[-2] if len(chain) > 1 else None,
-    )
 
 
 def brief(value: bytes | str, width: int = 160, field_width: int = 60) -> str:

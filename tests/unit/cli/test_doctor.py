@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -24,6 +25,7 @@ from coord.client.cluster_types import (
 )
 from coord.client.diagnosis.split_brain import Comparison, History
 from coord.client.diagnosis.unserved import Unserved
+from coord.client.tasks.parked import ParkedCounts
 from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
 from coord.pb import task_pb2
@@ -137,6 +139,21 @@ FAULTS = [
         ),
     ),
     ("alarms", WARNING, "BACKUP_FORKED", evidence({"alarms": ("BACKUP_FORKED",)})),
+    ("runs", WARNING, "queue 'q' has 1 dead task", evidence(queues=[queue(dead=1)])),
+    (
+        "runs",
+        WARNING,
+        "queue 'q' has 2 parked tasks",
+        evidence(parked=ParkedCounts(Counter(q=2), True)),
+    ),
+    (
+        "objects",
+        WARNING,
+        "tasks: 90 of at most 100; queue 'big' has 70",
+        evidence(
+            counts=[ObjectCount("tasks", 90, 100)], queues=[queue(kept=5), queue("big", kept=70)]
+        ),
+    ),
     ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("releases", WARNING, "such as t7", evidence(unserved=[Unserved("ab", "q", "t7")])),
     ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
@@ -349,6 +366,7 @@ def answering(cli: Cli, given: Evidence) -> None:
         "topics.list": [],
         "queues.task_types": [],
         "schedules.list": [],
+        "tasks.search": SimpleNamespace(tasks=[], next_before=""),
         "core.read": task_pb2.ListTasksResponse(),
         "auth.list_users": [],
         "auth.list_tokens": [],
@@ -365,6 +383,33 @@ def test_only_a_proven_split_brain_fails_strict(
     assert (result.code, "not checked: permission denied at a:1" in result.out) == (0, True)
     comparing.return_value = SPLIT._replace(denied=("d:1",))
     assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
+
+
+def test_dead_and_parked_runs_never_fail_strict(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+
+    def found() -> list[str]:
+        result = cli("doctor", "--strict", "-o", "json")
+        assert result.code == 0
+        runs = [one for one in result.json["findings"] if one["check"] == "runs"]
+        return ["{status} {message}. {advice}".format(**one) for one in runs]
+
+    answering(cli, evidence(queues=[queue(f"q {n}", dead=n) for n in range(500)]))
+    assert len(warnings := found()) == 10
+    assert "`coord task list --queue 'q 499' --state dead`" in warnings[0]
+    assert warnings[-1].startswith("warning 490 more queues have 120,295 dead tasks")
+
+    answering(cli, evidence())
+    endless = SimpleNamespace(tasks=[SimpleNamespace(queue="q")], next_before="t9")
+    cli.client.replies["tasks.search"] = endless
+    parked, rest = found()
+    assert parked.startswith("warning queue 'q' has at least 8 parked tasks")
+    assert rest.startswith("skipped older parked runs")
+    cli.client.replies["tasks.search"] = PermissionDeniedError("denied", "PERMISSION_DENIED")
+    (denied,) = found()
+    assert denied.startswith("skipped parked runs not checked: permission denied")
 
 
 def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

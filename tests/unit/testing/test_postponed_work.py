@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import random
 from datetime import timedelta
 
 import pytest
@@ -169,3 +170,39 @@ async def test_schedules_and_workflows_keep_their_pace():
         await flow.start()
         await after(cluster, 190)
         assert (len(began["poll"]), gap("flow")) == (3, 0)
+
+
+def random_script(rng, name, depth):
+    """Return lines that record their progress. Only children are delayed, and nothing sleeps."""
+    script = []
+    for _ in range(rng.randint(1, 3)):
+        verb = rng.choice(["work", "start", "start", "call", "on_exit"]) if depth else "work"
+        if verb == "work":
+            script += [[verb, rng.choice([7, 23])], ["mark", name]]
+        else:
+            options = delayed(rng.choice([0, 0, 61, HOUR])) if verb != "on_exit" else {}
+            script.append([verb, options, *random_script(rng, name, depth - 1)])
+    return [["mark", name], *script, ["mark", name]]
+
+
+@pytest.mark.parametrize("count", [40, pytest.param(1_000, marks=pytest.mark.long)])
+async def test_the_next_run_starts_when_nothing_more_can_happen_in_time(count):
+    rng = random.Random(0)
+    async with running() as cluster:
+        cluster.work(agent, slots=count * 5, name="spare")
+        for number in range(count):
+            task, name = keyed(act, "ordered").options(concurrency_key=f"{number}"), f"run {number}"
+            own, child = random_script(rng, name, 1), random_script(rng, name, 2)
+            await task.submit([cleanup(*own), start(*child), ["mark", f"end {number}"]])
+            await task.submit([["mark", f"next {number}"]])
+        for seconds in 30, 60, 900:
+            await after(cluster, seconds)
+    early = 0
+    for number in range(count):
+        (end,), (successor,) = began[f"end {number}"], began[f"next {number}"]
+        marks = [at for at in began[f"run {number}"] if at < end + 299]
+        assert successor >= max(marks) - 1, number
+        # Only a step or a short delay that spans the limit lets the wait expire.
+        assert successor <= max(marks) + 1 or max(marks) > end + 300 - 62, number
+        early += successor < end + 200
+    assert early > count / 2

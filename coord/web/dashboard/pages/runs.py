@@ -6,12 +6,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from coord.client import HistoryGap, NotFoundError, PermissionDeniedError, Workflow, WorkflowState
+from coord.client.tasks.awaited import Wait, wait_of
 from coord.client.tasks.listing import summarize_history, summarize_tasks
 from coord.client.tasks.parked import reason_text
 from coord.pb.history_pb2 import ListRunsRequest
 from coord.web.dashboard.run_filter import PERIODS, RunFilter, run_filter
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.summaries import Wait, brief, wait_of
+from coord.web.dashboard.summaries import brief
 from coord.web.dashboard.visit import BadInput, Visit
 
 section = Section()

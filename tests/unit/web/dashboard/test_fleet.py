@@ -74,6 +74,14 @@ async def test_each_run_has_one_row_that_says_what_it_waits_for(requests):
         listed = await Shell(user.cluster.client.endpoints).run("coord task list --roots -o json")
         assert [one["task_id"] for one in json.loads(listed)["tasks"]] == [*rows][::-1]
 
+        table = await Shell(user.cluster.client.endpoints).run("coord task list --roots")
+        header, *lines = table.splitlines()
+        waits = {one.split()[0]: one.split("  ")[-1] for one in lines}
+        assert header.endswith("WAITS FOR")
+        assert {one: waits[one].strip("- ") for one in rows} == {
+            one: "" if one == ids["dead"] else row[3] for one, row in rows.items()
+        }
+
         link = (await user.get("runs")).link("Show all tasks")
         requests.clear()
         everything = await user.get(link)
@@ -253,6 +261,22 @@ async def test_a_reader_learns_nothing_about_another_queue():
         assert "maya" not in (await user.get("task", id=run)).response.text
         await user.log_in_as("of-payroll", user="eve")
         assert [*await rows_of(user, queue="payroll", show="roots")] == [child.task_id]
+
+
+@pytest.mark.parametrize("options", ["--limit 150", "--limit 150 --after {after} --stale"])
+async def test_the_command_gets_the_waits_of_many_runs_with_few_requests(requests, options):
+    async with dashboard() as user:
+        client = user.cluster.client
+        await client.tasks.submit_many([TaskSpec("q"), TaskSpec("q", delay_ms=900_000)] * 120)
+        after = (await client.tasks.list(limit=100))[-1].task_id
+        requests.clear()
+        listed = await Shell(client.endpoints).run(
+            f"coord task list --roots -o json {options.format(after=after)}"
+        )
+        assert len(requests) < 6
+        tasks = json.JSONDecoder().raw_decode(listed)[0]["tasks"]
+        pair = [[{"kind": kind, "name": "", "task_id": ""}] for kind in ("worker", "timer")]
+        assert [one["awaited"] for one in tasks] == pair * (70 if "after" in options else 75)
 
 
 async def test_a_node_that_ignores_the_filter_is_noticed(monkeypatch):
