@@ -90,7 +90,7 @@ async def awaited_by_roots(
         reply = await core.ask(LIST_TASKS, request, core.deadline(None), stale)
         for one in reply.tasks:
             task = wanted.pop(one.task_id, None)
-            if task is not None and task.state == one.state:  # or it has continued meanwhile
+            if task is not None and int(task.state) == one.state:  # or it has continued since
                 found[one.task_id] = one.awaited
         if not reply.next_task_id or any(one.create_revision < oldest for one in reply.tasks):
             break
