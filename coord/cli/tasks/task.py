@@ -202,7 +202,7 @@ async def list_tasks(
             if roots
             else None
         )
-    tasks = cli.cut(tasks, limit, lambda last: f"--after {last.task_id}")
+    tasks = cli.cut(tasks, limit, lambda last: ("--after", last.task_id))
     if cli.out.is_json:
         shown = [{**task_json(task), **awaited_json(task, awaited)} for task in tasks]
         cli.out.json({"tasks": shown, **cli.more_json, **age_json(allowed)})
