@@ -73,7 +73,7 @@ NOT_MESSAGES = {
     "agentnode.replay.strict.rules.matching": "count",
     "agentnode.runners.loading": "_place",
     "agentnode.workspace.files": "_check_space_after_step",
-    "coord.cli.selectors": "_remedy refuse_empty_selectors",
+    "coord.cli.selectors": "_remedy",
     "coord.client.diagnosis.calls": "children_acted_on",
     "coord.core.tasks.lifecycle.holders": "depths_below",
     "coord.core.tasks.lifecycle.inheriting": "inherited_labels",
@@ -104,7 +104,8 @@ def test_only_listed_functions_read_the_wording_of_a_message() -> None:
         if (name, one.function) not in allowed
     ]
     assert not new, "decide by a code or a field"
-    assert not allowed - {(name, one.function) for name, one in found}, "remove these exceptions"
+    unused = allowed - {(name, one.function) for name, one in found}
+    assert not unused, "remove these exceptions"
 
 
 def matches(code: str) -> list[str]:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agentnode import Agent, Context, PermanentError, minutes
-from coord.core.tasks.mail import RESTARTED
+from coord.common.released_messages import RESTARTED
 from tests.support.deployments import check_state, checked_cluster
 
 ANN = {"tenant": "ann"}
