@@ -6,7 +6,7 @@ whatever becomes of this process."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final
@@ -29,8 +29,10 @@ class Use:
 
     def __init__(self, limits: LimitsApi, held: HeldTask, name: str, cost: int) -> None:
         self.held, self.name = held, name
-        self.charged = self.called_step = self.ran_step = False
+        self.charged = self.called_step = self.ran_step = self.is_returning = False
         self.requests = self.rejections = 0  # of model requests
+        self.open_requests: set[int] = set()  # that the cluster charges if the lease ends
+        self.report: Callable[[], None] = lambda: None
         self.counts_models = name == "tokens"  # or a rejected request has named it
         self._limits, self.cost, self.number = limits, cost, held.new_use()
         self._succeeded: bool | None = None
@@ -42,7 +44,12 @@ class Use:
         while not held.cancelled.is_set():
             try:
                 if await self._limits.take(
-                    held.claim, name, self.cost, use=self.number, wait_ms=_WAIT_MS
+                    held.claim,
+                    name,
+                    self.cost,
+                    use=self.number,
+                    wait_ms=_WAIT_MS,
+                    itemized=held.spending.itemizes,
                 ):
                     return
             except CoordError as error:
@@ -66,9 +73,11 @@ class Use:
         raise TaskCancelledError(f"the attempt was abandoned while waiting for budget {name!r}")
 
     @contextmanager
-    def block(self) -> Iterator[None]:
-        """Run the user's code, and note what it charges and how it ends."""
-        outer = _enclosing.get()
+    def block(self, report: Callable[[], None]) -> Iterator[None]:
+        """Run the user's code, and note what it charges and how it ends. `report` has the worker
+        send a report of charges soon."""
+        outer, self.report = _enclosing.get(), report
+        self.held.spending.open_block(self.number, self)
         _enclosing.set((self, *outer))
         try:
             yield
@@ -81,15 +90,34 @@ class Use:
         finally:
             _enclosing.set(outer)
 
-    async def give_back(self) -> None:
-        """Release the limit, unless the end of the lease does that. A budget is not charged the
-        cost if the block has charged it, has only replayed steps, or has made only model requests
-        that were rejected. After a success, that applies only to a budget that counts them."""
-        held = self.held
-        is_paid = self.charged or (self.called_step and not self.ran_step)
+    @property
+    def is_paid(self) -> bool:
+        """True if the block owes nothing, should its lease end now."""
+        return bool(self.open_requests) or self._is_cost_waived
+
+    @property
+    def _is_cost_waived(self) -> bool:
+        """True if the block has charged the budget, has only replayed steps, or has made only model
+        requests that were rejected. After a success, the latter applies only to a budget that
+        counts them."""
+        is_waived = self.charged or (self.called_step and not self.ran_step)
         if self.counts_models or not self._succeeded:
-            is_paid |= 0 < self.requests == self.rejections
-        charge = 0 if is_paid and held.spending.is_reportable else None
+            is_waived |= 0 < self.requests == self.rejections
+        return is_waived
+
+    async def give_back(self) -> None:
+        """Release the limit, unless the end of the lease does that."""
+        self.is_returning = True
+        try:
+            if await self._return():
+                self.held.spending.close_block(self.number)
+        finally:
+            self.is_returning = False
+            self.report = lambda: None  # it refers to the handler's context
+
+    async def _return(self) -> bool:
+        held = self.held
+        charge = 0 if self._is_cost_waived and held.spending.is_reportable else None
         while not held.lost and clock.now_s() < held.lease_expires:
             try:
                 await self._limits.give_back(
@@ -103,7 +131,9 @@ class Use:
                 if is_worth_repeating(error):
                     await asyncio.sleep(_AGAIN_S)
                     continue
-            return
+                return False
+            return True
+        return False
 
 
 _enclosing: ContextVar[tuple[Use, ...]] = ContextVar("limits", default=())  # innermost first
@@ -145,4 +175,14 @@ def note_step(*, runs: bool) -> None:
     """Tell the enclosing blocks that a step or effect is called, or that its function `runs`."""
     for use in _enclosing.get():
         use.called_step = True
-        use.ran_step |= runs
+        if runs and not use.ran_step:
+            use.ran_step = True
+            if use.held.spending.is_listed_as_paid(use.number):
+                with suppress(TaskCancelledError, RuntimeError):  # no worker is left, or a fork
+                    use.report()
+
+
+def note_postponed_request(held: HeldTask) -> None:
+    """Count a request that a hard budget has refused, and that ends its step, as rejected."""
+    for use in enclosing_blocks(held).values():
+        use.requests, use.rejections = use.requests + 1, use.rejections + 1

@@ -232,6 +232,7 @@ class LimitsApi(Protocol):
         use: int,
         wait_ms: int,
         for_request: bool = False,
+        itemized: bool = False,
     ) -> bool: ...
 
     async def give_back(

@@ -13,11 +13,11 @@ import threading
 from collections import Counter
 from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import Final
+from typing import Final, Protocol
 
 from agentnode.base.model_calls import Call, PendingCalls, billed_charges
 from agentnode.base.ports import Charges, ClaimedTask
-from coord.core.base.levels import CHARGES_LEVEL, MODEL_REQUESTS_LEVEL
+from coord.core.base.levels import CHARGES_LEVEL, ITEMIZED_USES_LEVEL, MODEL_REQUESTS_LEVEL
 
 BUDGET: Final = "/budget"
 """The end of the name of a limit that holds the budget of a workflow."""
@@ -40,6 +40,16 @@ UNCOUNTED_CHARGE: Final = (
 )
 
 
+class Block(Protocol):
+    """An open `ctx.limit` block."""
+
+    is_returning: bool  # a request that settles it is on its way to the cluster
+
+    @property
+    def is_paid(self) -> bool:
+        """True if the block owes nothing, should its lease end now."""
+
+
 class Spending:
     """The totals of one lease. Any thread may use them. `version` rises with each change, and
     `reported` is the version that the cluster or, in a handler process, the worker has."""
@@ -55,11 +65,20 @@ class Spending:
         self._replayed: dict[str, int] = {}
         self._pending: PendingCalls | None = None
         self._requests = 0
+        # ---- see `coord.core.tasks.attempts.itemized`
+        self._blocks: dict[int, Block] = {}
+        self._paid: set[int] = set()
+        self._paid_version = 0
 
     @property
     def follows_requests(self) -> bool:
         """True if the cluster takes the starts of model requests, and the ends of unbilled ones."""
         return self._claim.feature_level >= MODEL_REQUESTS_LEVEL
+
+    @property
+    def itemizes(self) -> bool:
+        """True if the cluster charges each open block that is not reported as paid."""
+        return self._claim.feature_level >= ITEMIZED_USES_LEVEL
 
     @property
     def is_reportable(self) -> bool:
@@ -69,6 +88,8 @@ class Spending:
     @property
     def is_unreported(self) -> bool:
         """True while the totals have changed since the last report, or model calls are pending."""
+        if self._blocks:
+            self._review_blocks()
         return self.version > self.reported or bool(self._pending and self._pending.calls)
 
     @property
@@ -85,6 +106,32 @@ class Spending:
     def has_called_a_model(self) -> bool:
         """True if a model request has been sent under this lease, or a call has been recorded."""
         return self._pending is not None
+
+    def open_block(self, number: int, block: Block) -> None:
+        """Have reports say whether a block has paid, until `close_block`."""
+        if self.itemizes:
+            with self._lock:
+                self._blocks[number] = block
+
+    def close_block(self, number: int) -> None:
+        """Leave a block that the cluster has settled out of further reports."""
+        with self._lock:
+            self._blocks.pop(number, None)
+            self._paid.discard(number)
+
+    def is_listed_as_paid(self, number: int) -> bool:
+        """Return whether the cluster may have been told that a block has paid."""
+        return number in self._paid
+
+    def _review_blocks(self, *, is_reporting: bool = False) -> None:
+        """Update the list of paid blocks. One that is being returned is not worth a report."""
+        with self._lock:
+            paid = {number for number, block in self._blocks.items() if block.is_paid}
+            changed = [self._blocks[number] for number in paid ^ self._paid]
+            is_due = not all(block.is_returning for block in changed)
+            if not self.closed and (is_due or (changed and is_reporting)):
+                self._paid, self._paid_version = paid, self._paid_version + 1
+                self.version += is_due
 
     def new_request(self) -> int:
         """Return the number for a model request."""
@@ -146,12 +193,16 @@ class Spending:
     def own(self) -> Charges:
         """Return the totals under the names that the handler has used."""
         with self._lock:
+            if self._blocks:
+                self._review_blocks(is_reporting=True)
+            paid = sorted(self._paid), self._paid_version
             if (pending := self._pending) is None:
-                return Charges(dict(self._new), dict(self._replayed))
+                return Charges(dict(self._new), dict(self._replayed), (), *paid)
             return Charges(
                 _without(self._new, pending.charges_after_report(replayed=False)),
                 _without(self._replayed, pending.charges_after_report(replayed=True)),
                 pending.next_report(),
+                *paid,
             )
 
     def adopt(self, totals: Charges) -> None:
@@ -162,6 +213,7 @@ class Spending:
                     self.add_call(call, in_step=not call["replayed"])
                 return
             self._new, self._replayed = dict(totals.new), dict(totals.replayed)
+            self._paid, self._paid_version = set(totals.paid_uses), totals.paid_uses_version
             self.version += 1
             for call in totals.calls:
                 self._queue(call)
@@ -177,7 +229,7 @@ class Spending:
             else call
             for call in own.calls
         ]
-        return Charges(new, replayed, calls)
+        return Charges(new, replayed, calls, own.paid_uses, own.paid_uses_version)
 
     def with_outcome(self) -> dict[str, int] | None:
         """Return the charges that go with the outcome, for a cluster that takes no reports."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from agentnode.base.limits import Use, withdraw_request
+from agentnode.base.limits import Use, note_postponed_request, withdraw_request
 from agentnode.base.logs import get_logger
 from agentnode.base.spending import BUDGET
 from agentnode.errors import TaskCancelledError
@@ -133,6 +133,7 @@ class Admission:
             reason = (
                 f"hard budget {refused!r} is spent or reserved: raise it, or wait for its reset"
             )
+            note_postponed_request(ctx._held)
             postpone(ctx, reason, wait=self._until_room)
 
     async def _wait_for(self, refused: str) -> None:

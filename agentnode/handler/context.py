@@ -477,7 +477,7 @@ class AsyncTaskContext(BaseContext):
         use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:
             await use.take()
-            with use.block():
+            with use.block(self._tell):
                 yield
         finally:
             await shielded(use.give_back())
@@ -1016,7 +1016,7 @@ class TaskContext(BaseContext):
         use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:
             self._on_loop(use.take())
-            with use.block():
+            with use.block(self._tell):
                 yield
         finally:
             self._on_loop(use.give_back())

@@ -79,6 +79,9 @@ class ModelRequest:
             if block.cost > 1 and block.requests - block.rejections == 1:  # 1 is only the default
                 guesses[name] = block.cost
         self._start = {**start, "request": origin.spending.new_request()}
+        self._paying = [origin.blocks[name] for name in guesses.keys() & origin.blocks.keys()]
+        for block in self._paying:
+            block.open_requests.add(self._start["request"])
         if origin.spending.follows_requests:
             origin.report({**self._start, "kind": STARTED}, in_step=True)
 
@@ -95,6 +98,7 @@ class ModelRequest:
         if self._ending.acquire(blocking=False):
             call = {"latency_ms": self._latency_ms(), **call, "request": self._start["request"]}
             self._origin.bill(call, charges, requested_model or self._start["model"], in_step=True)
+            self._leave_blocks()
 
     def rejected(self) -> None:
         """End a request that got an error status, or no connection."""
@@ -127,8 +131,13 @@ class ModelRequest:
             self._end(WITHDRAWN, {})
 
     def _end(self, kind: int, charges: Mapping[str, int]) -> None:
+        self._leave_blocks()
         end = {"kind": kind, "charges": charges, "latency_ms": self._latency_ms()}
         self._origin.report({**self._start, **end}, in_step=True)
+
+    def _leave_blocks(self) -> None:
+        for block in self._paying:
+            block.open_requests.discard(self._start["request"])
 
     def _latency_ms(self) -> int:
         return round((clock.now_s() - self._began_s) * 1000)

@@ -111,8 +111,9 @@ class _Worker:
         use: int,
         wait_ms: int,
         for_request: bool = False,
+        itemized: bool = False,
     ) -> bool:
-        return bool(await self._ask("take", name, cost, use, wait_ms, for_request))
+        return bool(await self._ask("take", name, cost, use, wait_ms, for_request, itemized))
 
     async def give_back(
         self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None

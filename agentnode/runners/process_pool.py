@@ -233,11 +233,17 @@ class _Apart:
         return [wire.entry_to_json(entry) for entry in page]
 
     async def _take_limit(
-        self, name: str, cost: int, use: int, wait_ms: int, for_request: bool
+        self, name: str, cost: int, use: int, wait_ms: int, for_request: bool, itemized: bool
     ) -> bool:
         limits = self._services.limits
         return await limits.take(
-            self.held.claim, name, cost, use=use, wait_ms=wait_ms, for_request=for_request
+            self.held.claim,
+            name,
+            cost,
+            use=use,
+            wait_ms=wait_ms,
+            for_request=for_request,
+            itemized=itemized,
         )
 
     async def _give_limit_back(

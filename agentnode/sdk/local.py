@@ -125,6 +125,7 @@ class _Worker:
         use: int,
         wait_ms: int,
         for_request: bool = False,
+        itemized: bool = False,
     ) -> bool:
         return True
 

@@ -160,6 +160,7 @@ class Limits:
         use: int = 0,
         wait_ms: Duration = 0,
         for_request: bool = False,
+        itemized: bool = False,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -172,6 +173,9 @@ class Limits:
 
         With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
         Any other limit admits it immediately. `charge` the real cost before you call `give_back`.
+
+        If the lease ends first, a budget is charged `cost` unless the task has ever charged it.
+        With `itemized`, it is charged unless the `paid_uses` of a report list this use.
         """
         wait_ms = to_ms(wait_ms)
 
@@ -185,6 +189,7 @@ class Limits:
                 cost=cost,
                 wait_ms=wait_ms,
                 for_request=for_request,
+                itemized=itemized,
             )
 
         deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
@@ -347,4 +352,10 @@ def _key(info: pb.LimitKeyInfo) -> LimitKey:
 
 def charges_message(charges: Charges) -> pb.Charges:
     """Return a report of charges as a message."""
-    return pb.Charges(new=charges.new, replayed=charges.replayed, calls=charges.calls)
+    return pb.Charges(
+        new=charges.new,
+        replayed=charges.replayed,
+        calls=charges.calls,
+        paid_uses=charges.paid_uses,
+        paid_uses_version=charges.paid_uses_version,
+    )

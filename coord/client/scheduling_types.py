@@ -33,11 +33,14 @@ class Charges:
     """The running totals spent under one lease, by limit name. `new` holds charges that a replay
     does not repeat, such as those inside steps. `replayed` holds charges that the handler repeats
     on every restart, which count once per attempt. Each of the `calls` has the fields of a
-    coord.v1.ModelCall."""
+    coord.v1.ModelCall. `paid_uses` has the `itemized` uses of limits that owe nothing if the lease
+    ends now. The cluster keeps the list with the highest `paid_uses_version`."""
 
     new: Mapping[str, int]
     replayed: Mapping[str, int]
     calls: Sequence[Mapping[str, Any]] = ()
+    paid_uses: Sequence[int] = ()
+    paid_uses_version: int = 0
 
 
 @dataclass(frozen=True, slots=True, init=False)

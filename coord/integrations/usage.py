@@ -49,8 +49,9 @@ def charge_usage(
     began, or since its previous call.
 
     If `usage` is None or reports no tokens, the call is unpriced, nothing is charged, and the
-    task's estimate stands. Charges are rounded up. A call that a `metered` client has recorded is
-    not recorded again, and is charged only to budgets that the client does not name.
+    task's estimate stands. A usage with unknown token counts is unpriced too. Charges are rounded
+    up. A call that a `metered` client has recorded is not recorded again, and is charged only to
+    budgets that the client does not name.
     """
     charge(ctx, prices_of(check_budgets(budget)), usage, model, provider, latency_ms)
 

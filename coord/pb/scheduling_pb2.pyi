@@ -209,7 +209,7 @@ class PauseLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class TakeLimitRequest(_message.Message):
-    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms", "for_request")
+    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms", "for_request", "itemized")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -218,6 +218,7 @@ class TakeLimitRequest(_message.Message):
     COST_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FOR_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    ITEMIZED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     fencing_token: int
@@ -226,7 +227,8 @@ class TakeLimitRequest(_message.Message):
     cost: int
     wait_ms: int
     for_request: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: bool = ...) -> None: ...
+    itemized: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: bool = ..., itemized: bool = ...) -> None: ...
 
 class TakeLimitResponse(_message.Message):
     __slots__ = ("header", "taken")
@@ -261,7 +263,7 @@ class ReturnLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class Charges(_message.Message):
-    __slots__ = ("new", "replayed", "calls")
+    __slots__ = ("new", "replayed", "calls", "paid_uses", "paid_uses_version")
     class NewEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -279,10 +281,14 @@ class Charges(_message.Message):
     NEW_FIELD_NUMBER: _ClassVar[int]
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
     CALLS_FIELD_NUMBER: _ClassVar[int]
+    PAID_USES_FIELD_NUMBER: _ClassVar[int]
+    PAID_USES_VERSION_FIELD_NUMBER: _ClassVar[int]
     new: _containers.ScalarMap[str, int]
     replayed: _containers.ScalarMap[str, int]
     calls: _containers.RepeatedCompositeFieldContainer[ModelCall]
-    def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ..., calls: _Optional[_Iterable[_Union[ModelCall, _Mapping]]] = ...) -> None: ...
+    paid_uses: _containers.RepeatedScalarFieldContainer[int]
+    paid_uses_version: int
+    def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ..., calls: _Optional[_Iterable[_Union[ModelCall, _Mapping]]] = ..., paid_uses: _Optional[_Iterable[int]] = ..., paid_uses_version: _Optional[int] = ...) -> None: ...
 
 class ModelCall(_message.Message):
     __slots__ = ("number", "replayed", "step", "model", "provider", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd", "kind", "request", "charges", "estimated_tokens")

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from coord.integrations.model_calls import prices
 from coord.integrations.model_calls.recording import describe
-from coord.integrations.model_calls.tokens import counts_of
+from coord.integrations.model_calls.tokens import counts_of, in_snake_case
 from coord.integrations.usage import set_price
 
 PLAIN = {"input_tokens": 1_000, "output_tokens": 100}
@@ -91,6 +92,87 @@ def test_bedrock_and_litellm_report_the_lifetime_of_a_cache() -> None:
     details = {"cache_creation_token_details": {"ephemeral_1h_input_tokens": 200}}
     for usage in bedrock, {**CLAUDE, "prompt_tokens": 1_000, "prompt_tokens_details": details}:
         assert micro_usd("claude-sonnet-4-5", usage) == 300 + 210 + 1_200 + 1_500
+
+
+ACP = {"cachedReadTokens": 700, "cachedWriteTokens": 200, "thoughtTokens": 60, "totalTokens": 1_100}
+
+
+@pytest.mark.parametrize(
+    "counts",
+    [
+        {"inputTokens": 1_000, "outputTokens": 100},  # as the schema defines them
+        {"inputTokens": 100, "outputTokens": 100},  # without the cached tokens
+        {"inputTokens": 100, "outputTokens": 40},  # and without the thoughts
+        {"inputTokens": 1_000, "outputTokens": 40},
+        {"inputTokens": 100, "outputTokens": 100, "totalTokens": None},
+    ],
+)
+def test_the_total_of_acp_shows_what_its_input_and_output_include(counts: dict) -> None:
+    sent = ACP | counts
+    for usage in sent, SimpleNamespace(**in_snake_case(sent)):  # as the Python library has it
+        call = describe({"stopReason": "end_turn", "usage": usage}, "claude-sonnet-4-5", "")
+        assert call == describe(CLAUDE, "claude-sonnet-4-5", "") | {"reasoning_tokens": 60}
+
+
+def test_gemini_has_the_same_price_in_json_as_in_its_client() -> None:
+    types = pytest.importorskip("google.genai.types")
+    usage = {
+        "promptTokenCount": 9_000,
+        "promptTokensDetails": [{"modality": "AUDIO", "tokenCount": 900}],
+        "cachedContentTokenCount": 8_000,
+        "cacheTokensDetails": [{"modality": "AUDIO", "tokenCount": 100}],
+        "toolUsePromptTokenCount": 30,
+        "candidatesTokenCount": 200,
+        "thoughtsTokenCount": 50,
+        "totalTokenCount": 9_280,
+    }
+    sent = {"modelVersion": "gemini-2.5-flash", "usageMetadata": usage}
+    plain = describe(sent, "", "")
+    assert (plain["input_tokens"], plain["output_tokens"]) == (9_030, 250)
+    assert describe(usage, "gemini-2.5-flash", "") == plain
+    sent["candidates"] = [{"groundingMetadata": {"webSearchQueries": ["a"]}}]
+    call = describe(sent, "", "")
+    assert call == describe(types.GenerateContentResponse.model_validate(sent), "", "")
+    assert call["nano_usd"] > plain["nano_usd"] > 0
+
+
+@pytest.mark.parametrize(
+    ("usage", "tokens"),
+    [
+        ({**PLAIN, "citation_tokens": 5_000}, 1_100),
+        ({**PLAIN, "citation_tokens": 5_000, "total_tokens": 6_100}, 6_100),
+        ({**PLAIN, "tokens_from_cache": 900, "total_tokens": 1_100}, 1_100),
+        (SimpleNamespace(**PLAIN, model_extra={"newTokenCount": 1}, newTokenCount=1), 1_100),
+        ({"inputTokens": 100, "outputTokens": 10, "cachedInputTokens": 5_000}, 110),
+        ({"inputTokens": 100, "outputTokens": 10, "totalTokens": 5_110}, 5_110),
+        (SimpleNamespace(**PLAIN, thought_tokens=None, total_tokens=5_110), 5_110),
+        ({"promptTokenCount": 100, "totalTokenCount": 5_110}, 5_110),
+        ({"totalTokens": 5_110}, 5_110),
+        ({"total_tokens": 5_110}, 5_110),
+    ],
+)
+def test_usage_with_unknown_counts_is_unpriced(usage: object, tokens: int) -> None:
+    call = describe(usage, "gpt-5", "")
+    assert (call["input_tokens"] + call["output_tokens"], call["nano_usd"]) == (tokens, None)
+    set_price("gpt-5", input=1, output=2)
+    assert micro_usd("gpt-5", usage) is None
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"citation_tokens": 0, "other_tokens": None},
+        {"prompt_cache_hit_tokens": 0, "prompt_cache_miss_tokens": 1_000},
+        {"reasoning_tokens": 60},
+        {"total_tokens_per_sec": 70.5, "time_to_first_token": 1, "tokens_per_second": 70},
+        {"_cache_read_input_tokens": 5},
+        {"output_tokens_details": {"accepted_prediction_tokens": 5}},
+        {"output_tokens": 40, "total_tokens": 1_100},  # hidden reasoning
+        {"citation_tokens": 5, "cost": 0.00225},
+    ],
+)
+def test_harmless_fields_leave_the_price_alone(more: dict) -> None:
+    assert micro_usd("gpt-5", PLAIN | more) == 2_250
 
 
 def test_audio_is_not_priced_as_text() -> None:

@@ -1585,6 +1585,15 @@ def all_samples() -> list[tuple[K, Message, Command]]:
         header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, for_request=True
     )
     first += [(K.TAKE_LIMIT, admit, TakeLimit("t1", 2, "l", 3, 4, for_request=True))]
+    block = scheduling_pb2.TakeLimitRequest(
+        header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, itemized=True
+    )
+    first += [(K.TAKE_LIMIT, block, TakeLimit("t1", 2, "l", 3, 4, itemized=True))]
+    paid: Any = {"paid_uses": (3,), "paid_uses_version": 4}
+    charge = scheduling_pb2.ChargeRequest(
+        header=HEADER, task_id="t1", fencing_token=2, charges=paid
+    )
+    first += [(K.CHARGE, charge, ChargeTask("t1", 2, Charges(**paid)))]
     inside: Any = {"called": True, "awaited": True, "lock_blocks": (3,)}
     call = task_pb2.SubmitRequest(
         header=HEADER,

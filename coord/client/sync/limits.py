@@ -97,6 +97,7 @@ class Limits:
         use: int = 0,
         wait_ms: Duration = 0,
         for_request: bool = False,
+        itemized: bool = False,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -108,8 +109,10 @@ class Limits:
         (LIMIT_NOT_FOUND) if the limit does not exist.
 
         With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
-        Any other limit admits it immediately. `charge` the real cost before you call
-        `give_back`."""
+        Any other limit admits it immediately. `charge` the real cost before you call `give_back`.
+
+        If the lease ends first, a budget is charged `cost` unless the task has ever charged it.
+        With `itemized`, it is charged unless the `paid_uses` of a report list this use."""
         return self._loop.run(
             self._inner.take(
                 task,
@@ -118,6 +121,7 @@ class Limits:
                 use=use,
                 wait_ms=wait_ms,
                 for_request=for_request,
+                itemized=itemized,
                 timeout_ms=timeout_ms,
             )
         )

@@ -353,6 +353,8 @@ VITALS_LEVEL: Final = 13
 # Level 14
 BACKUP_BRANCHES_LEVEL: Final = 14
 """The cluster records which leaders wrote its backups, and their files name them."""
+ITEMIZED_USES_LEVEL: Final = 14
+"""Workers report which `ctx.limit` blocks have paid, and the end of a lease charges the others."""
 IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
 PURGED_BUDGETS_LEVEL: Final = 14

@@ -26,6 +26,7 @@ from coord.core.base.context import Caller, Context
 from coord.core.base.levels import (
     CHARGES_LEVEL,
     INPUTS_LEVEL,
+    ITEMIZED_USES_LEVEL,
     MARKS_LEVEL,
     MODEL_CALLS_LEVEL,
     MODEL_REQUESTS_LEVEL,
@@ -319,6 +320,7 @@ WRITE: Final = CommandSpec(
         Trim(MODEL_CALLS_LEVEL, legacy.without_calls, optional=True),
         Trim(MODEL_REQUESTS_LEVEL, legacy.without_requests, optional=True),
         Trim(MARKS_LEVEL, legacy.without_marks, optional=True),
+        Trim(ITEMIZED_USES_LEVEL, legacy.without_paid_uses, optional=True),
     ),
 )
 

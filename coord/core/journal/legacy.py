@@ -40,3 +40,9 @@ def without_requests(command: Any) -> None:
     for item in command.items:
         if item.report is not None:
             item.report = item.report._replace(calls=as_billed(item.report.calls))
+
+
+def without_paid_uses(command: Any) -> None:
+    for item in command.items:
+        if item.report is not None:
+            item.report = item.report._replace(paid_uses=(), paid_uses_version=0)

@@ -73,11 +73,13 @@ NO_HINTS: Final = Hints(0, 0, 0)
 
 class LimitUse(NamedTuple):
     """What a running task has taken of a named limit. `since` is the revision at which it did, by
-    which a breaker recognizes it. With `is_request`, it is reserved for a model request."""
+    which a breaker recognizes it. With `is_request`, it is reserved for a model request.
+    For `is_itemized`, see `coord.core.tasks.attempts.itemized`."""
 
     cost: int
     since: int
     is_request: bool = False
+    is_itemized: bool = False
 
     @property
     def estimate(self) -> int:
@@ -305,7 +307,10 @@ def _lease_row(lease: Lease) -> Row:
 
 
 def _use_row(key: UseKey, use: LimitUse) -> Row:
-    return (*key, *use) if use.is_request else (*key, use.cost, use.since)
+    row = (*key, use.cost, use.since)
+    if use.is_itemized:
+        return (*row, use.is_request, True)
+    return (*row, True) if use.is_request else row
 
 
 def _lease_in(row: GivenRow) -> Lease:

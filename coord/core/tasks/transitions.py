@@ -308,12 +308,11 @@ def _end_uses(
     ctx: Context, tables: TaskTables, task: Task, lease: Lease, uses: dict[UseKey, LimitUse]
 ) -> None:
     """Release the limits that a task has taken and still holds, without a reported result."""
-    ending = reservations.ending_of_uses(task, lease)
-    for (name, _), use in sorted(uses.items()):
+    for (name, number), use in sorted(uses.items()):
         at = (task.queue[0], name)
         key = key_for(tables.scheduling, at, task)
-        own = reservations.ending_of_request(name) if use.is_request else ending
-        admission.end_use(ctx, tables.scheduling, at, key, use.cost, use.since, own)
+        ending = reservations.ending_of_use(task, lease, name, number)
+        admission.end_use(ctx, tables.scheduling, at, key, use.cost, use.since, ending)
 
 
 def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

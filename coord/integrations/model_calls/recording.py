@@ -19,14 +19,30 @@ from coord.integrations.model_calls.tokens import (
     field,
     searches_in,
     totals_of,
+    unknown_counts,
 )
 
 # The cluster's bounds. A record beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256
 _MAX_AMOUNT: Final = 10**15
-_TIER_FIELDS: Final = ("service_tier", "speed", "processing")
-_METADATA: Final = ("usage", "usage_metadata", "response_metadata", "provider_details")
+_TIER_FIELDS: Final = {
+    "service_tier": ("service_tier", "serviceTier"),
+    "speed": ("speed",),
+    "processing": ("processing",),
+}
+_METADATA: Final = (
+    "usage",
+    "usage_metadata",
+    "usageMetadata",
+    "response_metadata",
+    "provider_details",
+)
 _TOKENS: Final = ("input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens")
+_UNKNOWN_COUNTS: Final = (
+    "a model call is unpriced, because its usage has token counts that coord does not know ({})."
+    " Budgets are charged its total if it has one, and otherwise only the known counts. Add these"
+    " tokens to input_tokens or output_tokens before you pass the usage to charge_usage"
+)
 
 
 def usage_in(reported: object) -> object:
@@ -35,7 +51,7 @@ def usage_in(reported: object) -> object:
     original = field(field(reported, "response_metadata"), "usage")
     is_richer = field(original, "server_tool_use") or field(original, "iterations")
     own = field(reported, "usage") or (is_richer and original)
-    return own or field(reported, "usage_metadata") or reported
+    return own or field(reported, "usage_metadata") or field(reported, "usageMetadata") or reported
 
 
 def tokens_in(reported: object) -> Tokens:
@@ -65,6 +81,8 @@ def record(
     model, provider = _name(model), _name(provider)
     try:
         call = describe(reported, model, provider, list_prices)
+        if call["nano_usd"] is None and (unknown := _unknown_in(reported)):
+            warn_once(ctx, "counts", _UNKNOWN_COUNTS.format(", ".join(unknown)))
     except Exception as error:
         warn_once(ctx, "usage", f"cannot read a model call's usage, so it is unpriced: {error!r}")
         call = describe(None, model, provider)
@@ -85,7 +103,7 @@ def describe(
     counts, usd = counts_of(usage_in(reported)), None
     for advisor in advisors_in(usage_in(reported)):
         counts -= counts_of(advisor)
-    model = _text(reported, "model", "model_name", "model_version") or requested
+    model = _text(reported, "model", "model_name", "model_version", "modelVersion") or requested
     provider = provider or _text(reported, "pricing_provider", "provider_name", "model_provider")
     if counts:
         counts |= searches_in(reported, model)
@@ -103,7 +121,8 @@ def describe(
 def _price(
     reported: object, counts: Counter[str], models: list[str], provider: str, is_listed: bool
 ) -> tuple[Decimal | None, str]:
-    for model in models:
+    is_understood = not _unknown_in(reported)
+    for model in models if is_understood else ():
         if (usd := own_price(counts, model)) is not None:
             return usd, provider
     usage = usage_in(reported)
@@ -115,15 +134,25 @@ def _price(
     )
     if not is_guess and ((billed := _billed(usage)) or is_free):
         return billed, provider
-    if not is_listed:
+    if not (is_listed and is_understood):
         return None, provider
-    tier = {name: text for name in _TIER_FIELDS if (text := _text(reported, name))}
+    tier = {
+        name: text
+        for name, spellings in _TIER_FIELDS.items()
+        if (text := _text(reported, *spellings))
+    }
     if tier.get("service_tier") == "batch":
         tier["processing"] = "batch"
     for model in models:
         if (found := list_price(counts, model, provider, tier))[0] is not None:
             return found
     return None, provider
+
+
+def _unknown_in(reported: object) -> list[str]:
+    usage = usage_in(reported)
+    # Pydantic AI has many more counts, but its input and output always include them.
+    return [] if is_priced_by_pydantic_ai(usage) else unknown_counts(usage)
 
 
 def is_priced_by_pydantic_ai(usage: object) -> bool:

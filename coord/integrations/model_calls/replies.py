@@ -7,7 +7,7 @@ import re
 from contextlib import suppress
 from typing import Any, Final
 
-from coord.integrations.model_calls.tokens import SEARCH_ITEMS, field
+from coord.integrations.model_calls.tokens import SEARCH_ITEMS, field, in_snake_case
 
 # Of a larger event or body, such as one with images, only the beginning and the end are kept.
 _MAX_BYTES: Final = 4 << 20
@@ -24,7 +24,6 @@ _BARE_ERROR: Final = re.compile(rb'\s*\{\s*"error"')  # Gemini sends one without
 # The header of an error in Bedrock's binary streams. JSON cannot contain its control characters.
 _BEDROCK_ERROR: Final = re.compile(rb"\x0f:exception-type\x07\x00.(\w+Exception)", re.DOTALL)
 _KEPT_FIELD: Final = re.compile(r'"(usage|usageMetadata|model|modelVersion|service_tier)":\s*')
-_WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _LAST_EVENTS: Final = (
     "message_stop",
     "response.completed",
@@ -177,7 +176,7 @@ class Reply:
         for name in "id", "service_tier":
             if body.get(name):
                 self.summary[name] = body[name]
-        if usage := body.get("usage") or _in_snake_case(body.get("usageMetadata")):
+        if usage := body.get("usage") or in_snake_case(body.get("usageMetadata")):
             # Each report is a running total, and Anthropic's last one may leave out the input.
             earlier = self.summary.get("usage", {})
             given = {name: one for name, one in usage.items() if one or name not in earlier}
@@ -205,12 +204,3 @@ def _fields_at_edges(data: bytes) -> dict[str, Any]:
         with suppress(ValueError):
             fields[found[1]] = decoder.raw_decode(text, found.end())[0]
     return fields
-
-
-def _in_snake_case(value: Any) -> Any:
-    """Name Gemini's fields as its client does."""
-    if isinstance(value, dict):
-        return {
-            _WORD_START.sub("_", key).lower(): _in_snake_case(one) for key, one in value.items()
-        }
-    return [_in_snake_case(one) for one in value] if isinstance(value, list) else value

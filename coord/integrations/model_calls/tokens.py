@@ -2,15 +2,36 @@
 
 from __future__ import annotations
 
+import functools
+import re
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final
 
-# Anthropic counts cached input separately; the others include it.
-_CACHED_INPUT: Final = ("cache_creation_input_tokens", "cache_read_input_tokens")
-_BEDROCK_INPUT: Final = ("inputTokens", "cacheReadInputTokens", "cacheWriteInputTokens")
-_GEMINI_INPUT: Final = ("prompt_token_count", "tool_use_prompt_token_count")
-_GEMINI_OUTPUT: Final = ("candidates_token_count", "response_token_count", "thoughts_token_count")
+# Anthropic and Bedrock count cached input separately; the others include it.
+_CACHED_INPUT: Final = (
+    "cache_creation_input_tokens",
+    "cache_read_input_tokens",
+    "cache_write_input_tokens",
+)
+_ACP_CACHED_INPUT: Final = ("cached_read_tokens", "cached_write_tokens")  # Agent Client Protocol
+_GEMINI_INPUT: Final = ("prompt_token_count", "tool_use_prompt_token_count", "total_input_tokens")
+_GEMINI_OUTPUT: Final = (
+    "candidates_token_count",
+    "response_token_count",
+    "thoughts_token_count",
+    "total_output_tokens",
+)
+# JSON in camel case has at least one of these.
+_CAMEL_CASE: Final = (
+    "inputTokens",
+    "outputTokens",
+    "totalTokens",
+    "promptTokenCount",
+    "totalTokenCount",
+)
+_WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_COUNT: Final = re.compile(r"(?!_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
 SEARCH_ITEMS: Final = {"web_search_call": "web_searches", "file_search_call": "storage_searches"}
 """The items of OpenAI's output that are billed one by one, and the names of their counts."""
 # Where the providers' clients, LiteLLM and LangChain report each count. Pydantic AI uses the key.
@@ -25,15 +46,18 @@ _DETAILS: Final = {
         "input_token_details.flex_cache_read",
         "input_token_details.cached_tokens",
         "cached_content_token_count",
-        "cacheReadInputTokens",
         "total_cached_tokens",
+        "cached_read_tokens",
+        "cached_tokens",
+        "num_cached_tokens",
     ),
     "cache_write_tokens": (
         "prompt_tokens_details.cache_write_tokens",
         "input_tokens_details.cache_write_tokens",
         "cache_creation_input_tokens",
         "input_token_details.cache_creation",
-        "cacheWriteInputTokens",
+        "cache_write_input_tokens",
+        "cached_write_tokens",
     ),
     "cache_write_5m_tokens": (
         "cache_creation.ephemeral_5m_input_tokens",
@@ -43,7 +67,7 @@ _DETAILS: Final = {
         "cache_creation.ephemeral_1h_input_tokens",
         "input_token_details.ephemeral_1h_input_tokens",
         "prompt_tokens_details.cache_creation_token_details.ephemeral_1h_input_tokens",
-        "cacheDetails.1h.inputTokens",
+        "cache_details.1h.input_tokens",
     ),
     "output_reasoning_tokens": (
         "completion_tokens_details.reasoning_tokens",
@@ -55,6 +79,8 @@ _DETAILS: Final = {
         "details.reasoning_tokens",
         "thoughts_token_count",
         "total_thought_tokens",
+        "thought_tokens",
+        "reasoning_tokens",
     ),
     "input_audio_tokens": (
         "prompt_tokens_details.audio_tokens",
@@ -81,6 +107,18 @@ _DETAILS: Final = {
     ),
     "web_searches": ("server_tool_use.web_search_requests",),
 }
+_KNOWN: Final = frozenset(
+    [
+        *_DETAILS,
+        *(path for paths in _DETAILS.values() for path in paths),
+        *_GEMINI_INPUT,
+        *_GEMINI_OUTPUT,
+        *("input_tokens", "output_tokens", "prompt_tokens", "completion_tokens"),
+        *("total_tokens", "total_token_count", "total_tool_use_tokens"),
+        "prompt_cache_miss_tokens",  # DeepSeek's name for the rest of the input
+        *("cache_read_input_token_count", "cache_write_input_token_count"),  # Bedrock's repeats
+    ]
+)
 
 
 def field(value: Any, name: str) -> Any:
@@ -107,8 +145,33 @@ def _at(usage: object, path: str) -> Any:
     return value
 
 
-def totals_of(usage: object) -> tuple[int, int]:
-    """Return the input and the output tokens, which include all other tokens."""
+def in_snake_case(value: Any) -> Any:
+    """Rename the fields of JSON from Gemini, Bedrock or ACP as Python clients do."""
+    if isinstance(value, Mapping):
+        return {_snake_case(key): in_snake_case(one) for key, one in value.items()}
+    return [in_snake_case(one) for one in value] if isinstance(value, list) else value
+
+
+@functools.lru_cache(maxsize=256)
+def _snake_case(name: object) -> str:
+    return _WORD_START.sub("_", str(name)).lower()
+
+
+def _names_in(usage: object) -> list[str]:
+    if isinstance(usage, Mapping):
+        return list(map(str, usage))
+    # Pydantic keeps the fields that a client's schema lacks apart from the others.
+    return [*getattr(usage, "__dict__", ()), *(getattr(usage, "model_extra", None) or ())]
+
+
+def _normalized(usage: object) -> object:
+    is_camel_case = isinstance(usage, Mapping) and any(field(usage, one) for one in _CAMEL_CASE)
+    return in_snake_case(usage) if is_camel_case else usage
+
+
+def _parts_of(reported: object) -> tuple[int, int, int]:
+    """Return the input tokens, the output tokens, and the unexplained rest of the total."""
+    usage = _normalized(reported)
 
     def count(*names: str) -> int:
         return sum(int(field(usage, name) or 0) for name in names)
@@ -117,19 +180,53 @@ def totals_of(usage: object) -> tuple[int, int]:
     read = count("prompt_tokens") or count("input_tokens", *_CACHED_INPUT)
     written = count("output_tokens") or count("completion_tokens")
     if not (read or written):
-        read = count(*_BEDROCK_INPUT, *_GEMINI_INPUT, "total_input_tokens")
-        written = count("outputTokens", *_GEMINI_OUTPUT, "total_output_tokens")
-    # Some providers report reasoning tokens only in the total. They are billed as output.
-    written = max(written, count("total_tokens") - read)
+        read, written = count(*_GEMINI_INPUT), count(*_GEMINI_OUTPUT)
+    total = count("total_tokens") or count("total_token_count")
+    # ACP's schema includes these counts in the input and the output, but Claude Code and OpenCode
+    # report them separately. The total shows which applies.
+    cached, thoughts = count(*_ACP_CACHED_INPUT), count("thought_tokens")
+    if cached > read or total - read - written in (cached, cached + thoughts):
+        read += cached
+    if thoughts > written or total - read - written == thoughts:
+        written += thoughts
+    rest = max(0, total - read - written)
+    # Some APIs in OpenAI's format report reasoning tokens only in the total, and bill them as
+    # output. The other formats have a field for them.
+    if (
+        rest
+        and read
+        and field(reported, "total_tokens")
+        and "thought_tokens" not in _names_in(usage)
+    ):
+        return read, written + rest, 0
+    return read, written, rest
+
+
+def totals_of(usage: object) -> tuple[int, int]:
+    """Return the input and the output tokens, which include all other tokens."""
+    read, written, rest = _parts_of(usage)
+    written += rest
     # Anthropic bills every iteration, but leaves some, such as compaction, out of the top level.
     parts = [totals_of(one) for one in _list_at(usage, "iterations")]
     return max(read, sum(one[0] for one in parts)), max(written, sum(one[1] for one in parts))
 
 
+def unknown_counts(usage: object) -> list[str]:
+    """Return the counts whose price is not known: fields with an unknown name, and a total that
+    exceeds its parts. A nested field only breaks another count down."""
+    unknown = [
+        name
+        for name in _names_in(usage)
+        if _COUNT.fullmatch(known_as := _snake_case(name)) and known_as not in _KNOWN
+        if isinstance(amount := field(usage, name), int | float) and amount > 0
+    ]
+    return unknown or (["a part of the total"] if _parts_of(usage)[2] else [])
+
+
 def counts_of(usage: object) -> Counter[str]:
     """Return the positive counts. `input_tokens` and `output_tokens` include all other tokens."""
     read, written = totals_of(usage)
-    counts = Counter(input_tokens=read, output_tokens=written)
+    counts, usage = Counter(input_tokens=read, output_tokens=written), _normalized(usage)
     for name, paths in _DETAILS.items():
         for path in name, *paths:
             if isinstance(found := _at(usage, path), int) and found:
@@ -149,7 +246,10 @@ def searches_in(response: object, model: str) -> Counter[str]:
         name = SEARCH_ITEMS.get(field(item, "type"))
         if name and is_search and field(item, "status") != "failed":
             counts[name] += 1
-    grounded = (field(one, "grounding_metadata") for one in _list_at(response, "candidates"))
+    grounded = (
+        field(one, "grounding_metadata") or in_snake_case(field(one, "groundingMetadata"))
+        for one in _list_at(response, "candidates")
+    )
     queries = {query for one in grounded for query in _list_at(one, "web_search_queries") if query}
     if queries:  # before Gemini 3, the price is for each prompt
         counts["web_searches"] = 1 if "gemini-1" in model or "gemini-2" in model else len(queries)

@@ -18,7 +18,7 @@ from coord.core.scheduling.limits.months import MAX_OFFSETS
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.tasks.attempts.model_calls import MAX_CALLS, ReportedCall
-from coord.core.tasks.attempts.spending import Charges
+from coord.core.tasks.attempts.spending import MAX_PAID_USES, Charges
 from coord.core.tasks.commands.limits import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
 from coord.node.codec.deployments import app_version_in
 from coord.node.codec.row import Counted, Kind, row_of
@@ -111,7 +111,7 @@ def _pause_limit(m: pb.PauseLimitRequest) -> PauseLimit:
 
 
 def _take_limit(m: pb.TakeLimitRequest) -> TakeLimit:
-    return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost, m.for_request)
+    return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost, m.for_request, m.itemized)
 
 
 def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:
@@ -122,7 +122,8 @@ def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:
 def charges_in(m: pb.Charges) -> Charges:
     """The report in a message."""
     calls = tuple([_call_in(one) for one in m.calls[: MAX_CALLS + 1]])  # enough to be refused
-    return Charges(tuple(sorted(m.new.items())), tuple(sorted(m.replayed.items())), calls)
+    new, replayed = tuple(sorted(m.new.items())), tuple(sorted(m.replayed.items()))
+    return Charges(new, replayed, calls, tuple(m.paid_uses[:MAX_PAID_USES]), m.paid_uses_version)
 
 
 def _call_in(m: pb.ModelCall) -> ReportedCall:

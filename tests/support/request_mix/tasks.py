@@ -304,7 +304,7 @@ def set_key_budget(d):
 @recipe("limits", 3, then="return_limit charge")
 def take_limit(d):
     use = {"name": d.word(), "use": d.one(1, 2), "cost": 1, "for_request": d.chance(0.2)}
-    return d.lease() | use
+    return d.lease() | use | {"itemized": d.chance(0.5)}
 
 
 @recipe("limits", 2)
@@ -315,7 +315,8 @@ def return_limit(d):
 @recipe("limits", 2)
 def charge(d):
     call = {"number": d.one(1, 2), "model": "m", "input_tokens": 5, "nano_usd": 7}
-    return d.lease() | {"charges": d.some(0.7, new={d.word(): d.one(1, 30)}, calls=[call])}
+    paid = d.some(0.5, paid_uses=[d.one(1, 2)], paid_uses_version=d.one(1, 2))
+    return d.lease() | {"charges": d.some(0.7, new={d.word(): d.one(1, 30)}, calls=[call]) | paid}
 
 
 @recipe("limits versions releases", 2)

@@ -146,6 +146,27 @@ def test_a_late_report_replaces_the_estimates_of_a_use_and_of_the_tenant():
     assert world.tables.accounts[("", "q"), "ada"].passed == 5 * STRIDE
 
 
+@pytest.mark.parametrize("by", ["", "user"])
+def test_only_the_newest_list_of_paid_uses_counts(by):
+    world = World(by=by)
+    token = world.claim()
+
+    def report(version, *paid):
+        world.do(ChargeTask(world.task_id, token, Charges((("search", 7),), (), (), paid, version)))
+
+    world.do(SetLimit("search", budget=10**6, by=by))
+    for use, cost in (1, 1_000), (2, 2_000), (3, 4_000):
+        world.do(TakeLimit(world.task_id, token, "search", use, cost, itemized=True))
+    world.do(TakeLimit(world.task_id, token, "search", 4, 8_000))  # as an older worker does
+    report(2, 1)
+    report(1, 2)
+    world.do(CancelTask(world.task_id))
+    assert world.spent == ESTIMATE + 7 + 6_000
+    for version in 3, 3, 4:
+        report(version, 1, 3)
+        assert world.spent == ESTIMATE + 7 + 2_000
+
+
 def test_a_tenant_pays_for_each_lease_of_its_task():
     world = World()
     token = world.claim()

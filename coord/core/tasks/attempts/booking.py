@@ -50,9 +50,9 @@ def other_charges(kind: CallKind, amounts: Mapping[str, int], wall_ms: int) -> l
     return [Booking(EMPTY_CALL._replace(kind=int(kind), charges=charges), wall_ms)] * bool(charges)
 
 
-def assumed_estimate(name: str, amount: int, wall_ms: int, sign: int = 1) -> Booking:
-    """Return the booking for an estimate that a late report may replace."""
+def assumed_estimate(name: str, amount: int, wall_ms: int, sign: int = 1, use: int = 0) -> Booking:
+    """Return the booking for an estimate that a late report may replace. The number of a `use`
+    distinguishes equal estimates of one lease."""
     kind, charges = int(CallKind.ESTIMATE), ((name, amount),)
-    return Booking(
-        EMPTY_CALL._replace(number=PROVISIONAL, kind=kind, charges=charges), wall_ms, sign
-    )
+    call = EMPTY_CALL._replace(number=PROVISIONAL, kind=kind, request=use, charges=charges)
+    return Booking(call, wall_ms, sign)

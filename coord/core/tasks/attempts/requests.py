@@ -17,6 +17,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.accounts import Accounts, has_budget
 from coord.core.tasks.attempts.booking import Booking, assumed_estimate, book, other_charges
+from coord.core.tasks.attempts.itemized import book_unpaid
 from coord.core.tasks.attempts.model_calls import (
     EMPTY_CALL,
     MAX_NAMES,
@@ -73,6 +74,8 @@ def settle_lease(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
         _waive_estimates(spending, task, lease)
     reservations.note_assumed(ctx, tables, task, lease)
     bookings += _final_bookings(ctx, tables, task, lease)
+    if lease.uses:
+        bookings += book_unpaid(ctx, tables, task, lease)
     if bookings:
         ctx.next_revision()
         book(ctx, tables, task, task.token, bookings)
@@ -255,9 +258,9 @@ def _final_bookings(ctx: Context, tables: TaskTables, task: Task, lease: Lease) 
     for name, cost in reservations.reserved_limits(task):
         if has_budget(tables, task, name):
             (given if name in reported else estimates)[name] = ending.charge_for(name, cost)
-    ending = reservations.ending_of_uses(task, lease)
-    for (name, _), use in (lease.uses or {}).items():
-        if has_budget(tables, task, name):
+    for (name, number), use in (lease.uses or {}).items():
+        if has_budget(tables, task, name) and not use.is_itemized:
+            ending = reservations.ending_of_use(task, lease, name, number)
             estimates[name] = estimates.get(name, 0) + ending.charge_for(name, use.estimate)
     bookings = other_charges(CallKind.CHARGE, given, ctx.wall_ms)
     record = None if task.spending is None else task.spending.leases.get(task.token)

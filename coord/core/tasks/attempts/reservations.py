@@ -98,10 +98,17 @@ def ending_of(task: Task, lease: Lease) -> Ending:
     return Ending(lease.result, final_charges(task, lease))
 
 
-def ending_of_uses(task: Task, lease: Lease) -> Ending:
-    """Return how it ends for those that the task has taken and still holds."""
-    paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
-    return Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
+def ending_of_use(task: Task, lease: Lease, name: str, number: int) -> Ending:
+    """Return how it ends for a limit that the task has taken and still holds."""
+    use, spending = (lease.uses or {})[name, number], task.spending
+    if use.is_request:
+        return ending_of_request(name)
+    is_paid = spending is not None and name in spending.names
+    if use.is_itemized and spending is not None:
+        record = spending.leases.get(task.token)
+        is_paid = bool(record and record.itemized and number in record.itemized.paid)
+    result = Result.LOST if lease.result is Result.LOST else Result.NONE
+    return Ending(result, {name: 0} if is_paid else None)
 
 
 def ending_of_request(name: str) -> Ending:
@@ -142,7 +149,7 @@ def note_assumed(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
         return
     reported, limits = final_charges(task, lease) or {}, tables.scheduling.limits
     taken = sorted((lease.uses or {}).items())
-    uses = [(name, use.cost) for (name, _), use in taken if not use.is_request]
+    uses = [(name, use.cost) for (name, _), use in taken if not (use.is_request or use.is_itemized)]
     for name, cost in (*reserved_limits(task), *uses):
         limit = limits.get((task.queue[0], name))
         if name not in reported and limit is not None and limit.budget is not None:

@@ -11,6 +11,9 @@ from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
 from coord.core.tasks.attempts.model_calls import ReportedCall
 
+MAX_PAID_USES: Final = 1_024
+"""The cluster reads no more of a report's `paid_uses`. A lease holds far fewer uses."""
+
 _MAX_LEASES: Final = 8
 _MAX_ATTEMPTS: Final = 8
 _PART_BYTES: Final = 600
@@ -26,6 +29,9 @@ class Charges(NamedTuple):
     new: tuple[tuple[str, int], ...] = ()
     replayed: tuple[tuple[str, int], ...] = ()
     calls: tuple[ReportedCall, ...] = ()
+    # ---- see `coord.core.tasks.attempts.itemized`
+    paid_uses: tuple[int, ...] = ()
+    paid_uses_version: int = 0
 
 
 def _first_attempt() -> dict[int, Amounts]:
@@ -56,6 +62,17 @@ class Requests:
 
 
 @dataclass(slots=True)
+class Itemized:
+    """The itemized uses of limits under one lease: see `coord.core.tasks.attempts.itemized`."""
+
+    version: int = 0
+    paid: tuple[int, ...] = ()  # by their numbers
+    # The name, number and cost of each use that was charged when the lease ended.
+    assumed: tuple[tuple[str, int, int], ...] = ()
+    ended_wall_ms: int = 0
+
+
+@dataclass(slots=True)
 class LeaseSpending:
     """The charges under one lease."""
 
@@ -70,6 +87,7 @@ class LeaseSpending:
     calls: int = 0
     replayed_calls: int = 0
     requests: Requests | None = None
+    itemized: Itemized | None = None
 
 
 @dataclass(slots=True)
@@ -136,6 +154,9 @@ def spending_size(spending: Spending) -> int:
     records = 1 + len(spending.leases)
     for lease in spending.leases.values():
         parts += [lease.new, lease.drawn, lease.assumed]
+        if (itemized := lease.itemized) is not None:
+            records += 1
+            parts += [[""] * len(itemized.paid), [name for name, _, _ in itemized.assumed]]
         if (requests := lease.requests) is not None:
             records += 1 + len(requests.open)
             parts += [requests.billed, requests.released, requests.estimated]
@@ -182,6 +203,10 @@ def spending_in(row: GivenRow) -> Spending:
 def _lease_row(one: LeaseSpending) -> Row:
     ended = (_pairs(one.assumed), one.assumed_tokens, one.ended_wall_ms)
     row = (_pairs(one.new), _pairs(one.drawn), one.tokens, *ended)
+    if (uses := one.itemized) is not None:
+        requests = None if one.requests is None else _requests_row(one.requests)
+        itemized = (uses.version, uses.paid, uses.assumed, uses.ended_wall_ms)
+        return (*row, one.calls, one.replayed_calls, requests, itemized)
     if one.requests is not None:
         return (*row, one.calls, one.replayed_calls, _requests_row(one.requests))
     return (*row, one.calls, one.replayed_calls) if one.calls or one.replayed_calls else row
@@ -190,8 +215,11 @@ def _lease_row(one: LeaseSpending) -> Row:
 def _lease_in(row: GivenRow) -> LeaseSpending:
     new, drawn, tokens, assumed, *ended = row[:8]
     lease = LeaseSpending(dict(new), dict(drawn), tokens, dict(assumed), *ended)
-    if len(row) > 8:
+    if len(row) > 8 and row[8] is not None:
         lease.requests = _requests_in(row[8])
+    if len(row) > 9:
+        version, paid, uses, wall_ms = row[9]
+        lease.itemized = Itemized(version, tuple(paid), tuple(map(tuple, uses)), wall_ms)
     return lease
 
 

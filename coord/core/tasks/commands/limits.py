@@ -21,6 +21,7 @@ from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.levels import (
     BREAKER_REPORTS_LEVEL,
+    ITEMIZED_USES_LEVEL,
     MODEL_CALLS_LEVEL,
     MODEL_REQUESTS_LEVEL,
     PLANS_LEVEL,
@@ -46,6 +47,7 @@ from coord.core.tasks.attempts.accounts import Accounts, has_budget
 from coord.core.tasks.attempts.booking import Booking, book, other_charges
 from coord.core.tasks.attempts.exhaustion import is_newly_exhausted
 from coord.core.tasks.attempts.hard_budgets import admit_request, note_refusal, obstacle_to_request
+from coord.core.tasks.attempts.itemized import note_paid
 from coord.core.tasks.attempts.leases import ItemOutcome, check_holder, held_under, not_held
 from coord.core.tasks.attempts.model_calls import MAX_NAMES, CallKind, as_billed, check_calls
 from coord.core.tasks.attempts.requests import count_requests
@@ -74,7 +76,8 @@ from coord.core.tasks.tables import TaskTables
 class TakeLimit:
     """Take a named limit for a part of a running task. `use` is a number with which the holder
     distinguishes its uses of one limit, so a repeated request takes nothing more. With
-    `for_request`, see `coord.core.tasks.attempts.hard_budgets`."""
+    `for_request`, see `coord.core.tasks.attempts.hard_budgets`, and with `itemized`,
+    `coord.core.tasks.attempts.itemized`."""
 
     task_id: str
     fencing_token: int
@@ -82,6 +85,7 @@ class TakeLimit:
     use: int
     cost: int
     for_request: bool = False
+    itemized: bool = False
 
 
 class LimitTaken(NamedTuple):
@@ -132,7 +136,8 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
             tables.events.note(Change.CHARGED, task, cost, command.name)
         return LimitTaken(False, ctx.revision)
     task.mod_revision = since = ctx.next_revision()
-    lease.uses = {**uses, (command.name, command.use): LimitUse(cost, since)}
+    use = LimitUse(cost, since, is_itemized=command.itemized)
+    lease.uses = {**uses, (command.name, command.use): use}
     admission.start_use(ctx, tables.scheduling, name, key, cost, since)
     note_slot_taken(ctx, tables, task, command.name)
     return LimitTaken(True, since)
@@ -149,6 +154,10 @@ def _without_request(command: TakeLimit) -> None:
     command.for_request = False
 
 
+def _without_itemized(command: TakeLimit) -> None:
+    command.itemized = False
+
+
 TAKE_LIMIT: Final = CommandSpec(
     TakeLimit,
     _take,
@@ -160,7 +169,10 @@ TAKE_LIMIT: Final = CommandSpec(
     validate=_validate_take,
     settle=settle_named,
     legacy_digest=legacy.take_limit_digest,
-    trims=(Trim(PLANS_LEVEL, _without_request),),
+    trims=(
+        Trim(PLANS_LEVEL, _without_request),
+        Trim(ITEMIZED_USES_LEVEL, _without_itemized, optional=True),
+    ),
 )
 
 
@@ -323,7 +335,7 @@ def charges_us(charges: Charges | None) -> int:
     if charges is None:
         return 0
     calls = sum([1 + len(call.charges) for call in charges.calls])
-    return (1 + len(charges.new) + len(charges.replayed) + calls) * ITEM_US
+    return (1 + len(charges.new) + len(charges.replayed) + len(charges.paid_uses) + calls) * ITEM_US
 
 
 def _charge(ctx: Context, tables: TaskTables, command: ChargeTask) -> Rejected | Charged:
@@ -361,6 +373,8 @@ def count_charges(
         if not accounts.charge_tenant(name, amount) and name not in charged:
             uncounted.append(name)
             spending.uncounted[name] = min(spending.uncounted.get(name, 0) + amount, MAX_AMOUNT)
+    if charges.paid_uses_version:
+        note_paid(accounts, charges)
     calls = spending.count_calls(token, charges.calls) if charges.calls else []
     if ctx.level >= MODEL_REQUESTS_LEVEL:
         count_requests(accounts, calls, charged)
@@ -411,6 +425,10 @@ def _without_requests(command: ChargeTask) -> None:
     command.totals = command.totals._replace(calls=as_billed(command.totals.calls))
 
 
+def _without_paid_uses(command: ChargeTask) -> None:
+    command.totals = command.totals._replace(paid_uses=(), paid_uses_version=0)
+
+
 CHARGE: Final = CommandSpec(
     ChargeTask,
     _charge,
@@ -421,6 +439,7 @@ CHARGE: Final = CommandSpec(
     trims=(
         Trim(MODEL_CALLS_LEVEL, _without_calls, optional=True),
         Trim(MODEL_REQUESTS_LEVEL, _without_requests, optional=True),
+        Trim(ITEMIZED_USES_LEVEL, _without_paid_uses, optional=True),
     ),
 )
 

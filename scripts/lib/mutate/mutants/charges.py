@@ -32,6 +32,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_CORE}::test_charges_add_up_however_leases_end",
     ),
     mutant(
+        "earlier-charge-pays-for-an-interrupted-block",
+        "coord/core/tasks/attempts/reservations.py",
+        "if use.is_itemized and spending is not None:",
+        "if False:",
+        "tests/unit/testing/test_interrupted_blocks.py::test_each_block_pays_once",
+    ),
+    mutant(
         "replayed-block-pays-its-cost-again",
         "agentnode/base/limits.py",
         "self.charged or (self.called_step and not self.ran_step)",
