@@ -32,9 +32,11 @@ class UsageRecorder(BaseCallbackHandler):
         self._running: dict[object, _Call] = {}
 
     def on_llm_start(
-        self, *_: Any, run_id: object, metadata: Any = None, batch_size: int = 1, **__: Any
+        self, serialized: Any, *_: Any, run_id: object, batch_size: int = 1, **about: Any
     ) -> None:
-        call = self._running[run_id] = self._begin(metadata or {}, batch_size)
+        metadata = about.get("metadata") or {}
+        reads_usage = _is_chat_openai(metadata) and not _declines_usage(serialized or {}, about)
+        call = self._running[run_id] = self._begin(metadata, batch_size, reads_usage=reads_usage)
         if call.is_watched:
             call.watch.activate()
 
@@ -52,14 +54,18 @@ class UsageRecorder(BaseCallbackHandler):
         if not (messages or usage) and self._budget and not self._has_warned:
             self._has_warned = True
             self._ctx.logger.warning(
-                "a model reported no usage, so an estimate is charged: create it with"
-                " stream_usage=True"
+                "a model reported no usage, so an estimate is charged: if its server can"
+                " report the usage of a stream, create the model with stream_usage=True"
             )
 
-    def _begin(self, metadata: dict[str, Any], batch_size: int) -> _Call:
+    def _begin(
+        self, metadata: dict[str, Any], batch_size: int, *, reads_usage: bool = False
+    ) -> _Call:
         model = metadata.get("ls_model_name", "")
         provider = metadata.get("ls_provider", "") if "ls_model_name" in metadata else ""
-        watch = Watch(self._ctx, Role.ADAPTER, self._budget, model, provider)
+        watch = Watch(
+            self._ctx, Role.ADAPTER, self._budget, model, provider, reads_usage=reads_usage
+        )
         return _Call(clock.now_s(), provider, watch, batch_size == 1)
 
     def _end(
@@ -69,6 +75,20 @@ class UsageRecorder(BaseCallbackHandler):
         for response in responses:
             call.watch.report(response, call.provider, round((clock.now_s() - call.began_s) * 1000))
         call.watch.close(error if call.is_watched else None)  # `run_graph` sees the other failures
+
+
+def _is_chat_openai(metadata: dict[str, Any]) -> bool:
+    """That class asks for the usage of a stream by itself only at OpenAI's own address."""
+    is_chat = metadata.get("ls_model_type") == "chat"
+    return is_chat and metadata.get("ls_provider") in ("openai", "azure")
+
+
+def _declines_usage(serialized: dict[str, Any], about: dict[str, Any]) -> bool:
+    """Return whether the model or the call has `stream_usage=False`. LangChain describes a model by
+    its arguments, or by its repr if its class is not serializable."""
+    arguments = serialized.get("kwargs") or {}, about.get("invocation_params") or {}
+    is_given = any(one.get("stream_usage") is False for one in arguments)
+    return is_given or "stream_usage=False" in (serialized.get("repr") or "")
 
 
 def _messages_with_usage(response: Any) -> list[Any]:

@@ -6,7 +6,6 @@ passes a request on untouched unless the calling context has an `observer`."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, closing, nullcontext
 from contextvars import ContextVar
@@ -21,6 +20,7 @@ from coord.integrations.model_calls.exchange import Exchange
 from coord.integrations.model_calls.prompts import Prompt, read_prompt
 from coord.integrations.model_calls.replies import Reply
 from coord.integrations.model_calls.resending import Sending
+from coord.integrations.model_calls.stream_options import Asks, StreamOptions
 from coord.integrations.model_calls.unlisted import UnlistedRequest
 
 observer: ContextVar[Callable[[Prompt | None, str, Any], Observation | None] | None] = ContextVar(
@@ -42,7 +42,7 @@ def is_observable(client: object) -> bool:
 
 
 def _blocking(send: Any) -> Any:
-    def observed(client: Any, seen: Observation) -> Any:
+    def observed(client: Any, seen: Observation, options: StreamOptions) -> Any:
         token = observer.set(None)  # a transport may itself use a client
         try:
             response = send(client, seen.request)
@@ -55,14 +55,16 @@ def _blocking(send: Any) -> Any:
         if response.status_code in errors.OUTAGE_STATUSES:
             response.read()
             _stop_futile_retries(response)
+        elif options.may_have_caused(response):
+            response.read()
         return response
 
     def wrapper(client: Any, request: Any) -> Any:
-        sending = Sending(request)
-        while (seen := _observe(request)) is not None:
+        sending, options = Sending(request), StreamOptions()
+        while (seen := _observe(request, options)) is not None:
             with sending.once():
-                sending.response = observed(client, seen)
-            if not sending.repeats_blocking():
+                sending.response = observed(client, seen, options)
+            if not (options.repeats_after(sending.response) or sending.repeats_blocking()):
                 return sending.result()
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return send(client, request)
@@ -71,7 +73,7 @@ def _blocking(send: Any) -> Any:
 
 
 def _asynchronous(send: Any) -> Any:
-    async def observed(client: Any, seen: Observation) -> Any:
+    async def observed(client: Any, seen: Observation, options: StreamOptions) -> Any:
         outer = observer.get()
         observer.set(None)  # a transport may itself use a client
         try:
@@ -86,14 +88,16 @@ def _asynchronous(send: Any) -> Any:
         if response.status_code in errors.OUTAGE_STATUSES:
             await response.aread()
             _stop_futile_retries(response)
+        elif options.may_have_caused(response):
+            await response.aread()
         return response
 
     async def wrapper(client: Any, request: Any) -> Any:
-        sending = Sending(request)
-        while (seen := _observe(request)) is not None:
+        sending, options = Sending(request), StreamOptions()
+        while (seen := _observe(request, options)) is not None:
             with sending.once():
-                sending.response = await observed(client, seen)
-            if not await sending.repeats():
+                sending.response = await observed(client, seen, options)
+            if not (options.repeats_after(sending.response) or await sending.repeats()):
                 return sending.result()
         with errors.no_model_call() if _is_watched_read(request) else nullcontext():
             return await send(client, request)
@@ -106,7 +110,7 @@ def _is_watched_read(request: Any) -> bool:
     return observer.get() is not None and request.method == "GET"
 
 
-def _observe(request: Any) -> Observation | None:
+def _observe(request: Any, options: StreamOptions) -> Observation | None:
     begin = observer.get()
     if begin is None or request.method != "POST":
         return None
@@ -114,7 +118,7 @@ def _observe(request: Any) -> Observation | None:
     prompt, body = read_prompt(request) or (None, {})
     seen = begin(prompt, f"{url.scheme}://{url.host}{url.path}", request)
     if seen is not None:
-        seen.prepare(request, body)
+        seen.prepare(request, body, options)
     return seen
 
 
@@ -127,38 +131,18 @@ class Observation:
     """Feeds the response of one request to its exchange, while the client reads it."""
 
     def __init__(
-        self, exchange: Exchange | UnlistedRequest, asks_for_usage: bool, *, raises_overloads: bool
+        self, exchange: Exchange | UnlistedRequest, asks: Asks, *, raises_overloads: bool
     ) -> None:
         self.request: Any = None
         self._exchange = exchange
-        self._asks_for_usage, self._raises_overloads = asks_for_usage, raises_overloads
+        self._asks, self._raises_overloads = asks, raises_overloads
         self._hides_usage = self._wants_stream = False
 
-    def prepare(self, request: Any, body: dict[str, Any]) -> None:
-        """Choose the request to send. A stream of chat completions has usage only on demand."""
+    def prepare(self, request: Any, body: dict[str, Any], options: StreamOptions) -> None:
+        """Choose the request to send."""
         admission.note_exchange(request, self._exchange)
-        self.request, self._wants_stream = request, body.get("stream") is True
-        options = body.get("stream_options", {})
-        may_edit = (
-            self._asks_for_usage
-            and self._wants_stream
-            and request.url.path.endswith("/completions")
-            and not request.headers.get("authorization", "").startswith("AWS4")  # signs the body
-        )
-        self._hides_usage = (
-            may_edit and isinstance(options, dict) and "include_usage" not in options
-        )
-        if self._hides_usage or (may_edit and options is None):
-            # The client sends None as null, but it is meant for servers that reject the field.
-            edited = {name: one for name, one in body.items() if name != "stream_options"}
-            if self._hides_usage:
-                edited["stream_options"] = {**options, "include_usage": True}
-            content = json.dumps(edited)
-            headers = request.headers.copy()
-            headers["content-length"] = str(len(content))
-            self.request = type(request)(
-                "POST", request.url, headers=headers, content=content, extensions=request.extensions
-            )
+        self.request = options.apply(request, body, self._asks)
+        self._wants_stream, self._hides_usage = body.get("stream") is True, options.hides_usage
 
     def failed(self, error: BaseException) -> None:
         """End a request that got no response."""

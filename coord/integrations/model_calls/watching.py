@@ -18,6 +18,7 @@ from coord.integrations.model_calls.prices import ListPrices, provider_at, selle
 from coord.integrations.model_calls.prompts import TYPICAL_OUTPUT_TOKENS, Prompt, unlisted_prompt
 from coord.integrations.model_calls.recording import tokens_in
 from coord.integrations.model_calls.reports import charge, remember
+from coord.integrations.model_calls.stream_options import Asks
 from coord.integrations.model_calls.tokens import field
 from coord.integrations.model_calls.unlisted import UnlistedRequest
 
@@ -38,7 +39,8 @@ _current: ContextVar[Watch | None] = ContextVar("model_watch", default=None)
 
 class Watch:
     """A context manager, which does nothing if `ctx` is None. `model` and `provider` are what an
-    adapter knows about the call."""
+    adapter knows about the call. With `reads_usage`, its framework can read the usage of a stream
+    that it has not asked for."""
 
     def __init__(
         self,
@@ -47,10 +49,12 @@ class Watch:
         budget: Budgets = None,
         model: str = "",
         provider: str = "",
+        *,
+        reads_usage: bool = False,
     ) -> None:
         self._ctx, self._role, self._prices = ctx, role, prices_of(budget)
         self._model = model if isinstance(model, str) else ""  # a custom model may have anything
-        self._provider = provider
+        self._provider, self._reads_usage = provider, reads_usage
         self._is_open = ctx is not None
         self._has_seen_request = self._has_reported = False
         self._exchanges: set[Exchange] = set()  # the open ones that end with this watch
@@ -147,13 +151,16 @@ class Watch:
             other = UnlistedRequest(
                 request, lambda: self._open(chain, unlisted_prompt(request), url)
             )
-            return http.Observation(other, False, raises_overloads=False)
+            return http.Observation(other, Asks.NO, raises_overloads=False)
         if not chain or (prompt.is_background and not is_direct):
             return None  # the framework or the application polls for the usage
         exchange = self._open(chain, prompt, url)
+        asks = Asks.HIDDEN if Role.CLIENT in roles else Asks.NO
+        if any(one._reads_usage for one in chain):
+            asks = Asks.VISIBLE
         # OpenRouter always sends the usage, so the application may rely on seeing it.
-        asks_for_usage = Role.CLIENT in roles and provider_at(url) != "openrouter"
-        return http.Observation(exchange, asks_for_usage, raises_overloads=is_direct)
+        asks = Asks.NO if provider_at(url) == "openrouter" else asks
+        return http.Observation(exchange, asks, raises_overloads=is_direct)
 
     def _open(self, chain: list[Watch], prompt: Prompt, url: str) -> Exchange:
         assert self._ctx is not None
