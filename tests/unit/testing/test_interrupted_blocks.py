@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from agentnode import Agent, Context, LimitBudget, Retry
+from agentnode.handler.admission import Admission
 from agentnode.handler.requests import begin_request
 from coord.client.limits import Limits
 from tests.support.deployments import checked_cluster
@@ -122,6 +123,28 @@ async def test_a_replayed_block_pays_for_a_new_step_that_is_interrupted(cluster)
     await cluster.advance(60)
     await handle.cancel()
     assert await spent(cluster) == USED + COST
+
+
+async def test_a_request_that_waits_for_a_hard_budget_costs_its_block_nothing(cluster):
+    @(other := Agent(queue="other", strict=True)).task()
+    async def refused(ctx: Context) -> None:
+        async def request() -> None:
+            await Admission(ctx, {"usd": 1}).wait()
+
+        async def spend() -> None:
+            ctx.charge("usd", 2)
+
+        await ctx.step(spend)
+        await earlier_block(ctx)
+        async with ctx.limit("tokens", COST):
+            await ctx.step(request)
+
+    await cluster.client.limits.set("usd", budget=LimitBudget(1, hard=True))
+    cluster.work(other)
+    await refused.submit()
+    await cluster.advance(60)
+    limit = await cluster.client.limits.get("tokens")
+    assert (limit.spent, limit.in_use) == (EARLIER, 0)
 
 
 async def test_a_block_that_replays_to_its_end_sends_no_report(cluster, monkeypatch):
