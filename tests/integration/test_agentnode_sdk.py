@@ -140,8 +140,10 @@ def die_in_request(ctx: TaskContext) -> None:
         begin_request(ctx, estimate={"model": 30}).billed({"input_tokens": 7}, {"model": 7})
     begin_request(ctx, estimate={"model": 30}).rejected()
     begin_request(ctx, estimate={"model": 30})
-    ctx.flush()
-    os.kill(os.getpid(), signal.SIGKILL)
+    with ctx.limit("model", cost=1_000), ctx.limit("model", cost=2_000):
+        ctx.charge("model", 1)
+        ctx.flush()
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 @agent.task()
@@ -229,7 +231,7 @@ async def test_the_open_request_of_a_dead_process_is_unknown(served: Served, app
         handle = await app.die_in_request.submit()
         with pytest.raises(TaskFailedError, match="SIGKILL"):
             await handle.result()
-        assert (await client.limits.get("model")).spent == 120 * 7 + 30
+        assert (await client.limits.get("model")).spent == 120 * 7 + 30 + 1_000 + 1
         total = (await client.history.cost(run_id=handle.task_id)).total
         assert (total.calls, total.input_tokens) == (121, 120 * 7)
 

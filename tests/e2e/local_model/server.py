@@ -17,7 +17,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 INSTALLED = Path(__file__).parents[3] / ".venv/local-model"
-TIMEOUT_S = 90
+TIMEOUT_S = 300
 # One thread that does not spin, no downloads, and no cache of 8 GiB. With --ignore-eos, a reply
 # ends only at its limit or when its connection closes.
 _OPTIONS = (

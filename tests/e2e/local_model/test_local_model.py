@@ -109,7 +109,10 @@ class World:
         served = await until(lambda: self.server.since(before), lambda now: not now.running, 2)
         assert served.steps < ENDLESS, f"{way} has generated its whole reply"
         assert await self.spent(budget) >= served.read + served.steps, f"{way} is undercharged"
-        assert (await self.call_of(task_id)).kind == "unknown"
+        cost = await until(
+            lambda: self.client.history.cost(run_id=task_id), lambda one: one.total.calls
+        )
+        assert (cost.total.calls, cost.total.unknown_calls) == (1, 1)
 
 
 @contextlib.asynccontextmanager
@@ -176,4 +179,4 @@ async def test_the_guide(tmp_path: Path) -> None:
         await running.client.tasks.result(task.task_id, TIMEOUT_MS)
         served, call = running.server.counters(), await running.call_of(task.task_id)
         assert await running.spent("tokens") == served.read + served.written > 0
-        assert (call.model, call.nano_usd) == ("local", 0)
+        assert (call.model, call.usd) == ("local", 0)
