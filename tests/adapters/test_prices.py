@@ -10,7 +10,7 @@ import pytest
 
 from coord.integrations.model_calls import prices
 from coord.integrations.model_calls.recording import describe
-from coord.integrations.model_calls.tokens import counts_of, in_snake_case
+from coord.integrations.model_calls.tokens import counts_of, in_snake_case, unknown_counts
 from coord.integrations.usage import set_price
 
 PLAIN = {"input_tokens": 1_000, "output_tokens": 100}
@@ -114,6 +114,7 @@ def test_the_total_of_acp_shows_what_its_input_and_output_include(counts: dict) 
         assert call == describe(CLAUDE, "claude-sonnet-4-5", "") | {"reasoning_tokens": 60}
 
 
+@pytest.mark.slow
 def test_gemini_has_the_same_price_in_json_as_in_its_client() -> None:
     types = pytest.importorskip("google.genai.types")
     usage = {
@@ -173,6 +174,24 @@ def test_usage_with_unknown_counts_is_unpriced(usage: object, tokens: int) -> No
 )
 def test_harmless_fields_leave_the_price_alone(more: dict) -> None:
     assert micro_usd("gpt-5", PLAIN | more) == 2_250
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name",
+    [
+        "openai.types:CompletionUsage",
+        "openai.types.responses:ResponseUsage",
+        "anthropic.types:Usage",
+        "anthropic.types.beta:BetaUsage",
+        "google.genai.types:GenerateContentResponseUsageMetadata",
+        "google.genai.interactions:Usage",
+    ],
+)
+def test_every_count_of_the_providers_clients_is_known(name: str) -> None:
+    module, kind = name.split(":")
+    fields = getattr(pytest.importorskip(module), kind).model_fields
+    assert [one for one in fields if one in unknown_counts({one: 1})] == []
 
 
 def test_audio_is_not_priced_as_text() -> None:

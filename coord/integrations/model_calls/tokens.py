@@ -31,7 +31,7 @@ _CAMEL_CASE: Final = (
     "totalTokenCount",
 )
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
-_COUNT: Final = re.compile(r"(?!_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
+_COUNT: Final = re.compile(r"(?!_|max_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
 SEARCH_ITEMS: Final = {"web_search_call": "web_searches", "file_search_call": "storage_searches"}
 """The items of OpenAI's output that are billed one by one, and the names of their counts."""
 # Where the providers' clients, LiteLLM and LangChain report each count. Pydantic AI uses the key.
@@ -114,7 +114,7 @@ _KNOWN: Final = frozenset(
         *_GEMINI_INPUT,
         *_GEMINI_OUTPUT,
         *("input_tokens", "output_tokens", "prompt_tokens", "completion_tokens"),
-        *("total_tokens", "total_token_count", "total_tool_use_tokens"),
+        *("total_tokens", "total_token_count", "total_tool_use_tokens", "initial_input_tokens"),
         "prompt_cache_miss_tokens",  # DeepSeek's name for the rest of the input
         *("cache_read_input_token_count", "cache_write_input_token_count"),  # Bedrock's repeats
     ]
