@@ -10,6 +10,7 @@ from agentnode import CoordError, WorkflowFailedError
 from coord.localcluster import LocalClusterError
 
 NAMES = (
+    "coding-agents",
     "evaluation",
     "fixer",
     "handover",
@@ -35,7 +36,7 @@ def main(arguments: list[str]) -> int:
         return 2
     sys.argv = arguments
     try:
-        runpy.run_module(f"examples.{arguments[0]}", run_name="__main__")
+        runpy.run_module(_module(arguments[0]), run_name="__main__")
     except (LocalClusterError, CoordError, WorkflowFailedError) as error:
         print(f"{arguments[0]}: {error}", file=sys.stderr)
         return 1
@@ -45,10 +46,14 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
+def _module(name: str) -> str:
+    return f"examples.{name.replace('-', '_')}"
+
+
 def _lines() -> list[str]:
     """Return a line for each example: its name and the summary from its docstring."""
     width = max(map(len, NAMES))
-    docs = {name: importlib.import_module(f"examples.{name}").__doc__ or "" for name in NAMES}
+    docs = {name: importlib.import_module(_module(name)).__doc__ or "" for name in NAMES}
     return [f"  {name.ljust(width)}  {doc.partition(': `')[0]}" for name, doc in docs.items()]
 
 

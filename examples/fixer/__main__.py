@@ -10,14 +10,13 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import TextIO
 
 from agentnode import FailedPreconditionError, TaskFailedError
-from coord.common.escapes import escape_line
 from examples.fixer.coder import TEST_COMMAND, agent, fix_tests
 from examples.fixer.model import is_reachable
 from examples.fixer.scripted import create_repository
 from examples.playground import Playground, playground
+from examples.terminal import show
 
 CODER = "examples.fixer.coder"
 
@@ -45,12 +44,6 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     if options.repository and os.path.exists(options.repository):
         options.repository = os.path.abspath(options.repository)
     return options
-
-
-def show(text: str, file: TextIO | None = None) -> None:
-    """Escape control characters, with which a diff could hide its own lines."""
-    for line in text.removesuffix("\n").split("\n"):
-        print(escape_line(line.expandtabs()), file=file)
 
 
 async def propose(repository: str, fixed: Path, test_command: str) -> tuple[str, int]:

@@ -1,0 +1,81 @@
+"""examples/coding_agents with its scripted agent, on real nodes and workers."""
+
+import os
+import re
+import shutil
+from dataclasses import replace
+from functools import partial
+from unittest.mock import patch
+
+import pytest
+
+from examples.coding_agents import __main__ as command
+from examples.coding_agents import sample
+from examples.playground import playground
+from tests.e2e.coding_agents import trials
+from tests.e2e.coding_agents.lab import open_lab
+from tests.e2e.coding_agents.ledger import REAL_KEY, Served
+from tests.support.repositories import ROOT
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+def rules_broken_by(ledger) -> set[str]:
+    return {one.partition(":")[0] for one in ledger.violations()}
+
+
+async def test_six_faults(tmp_path):
+    async with open_lab(tmp_path, "scripted", nodes=3) as lab:
+        ledger = await trials.faults(lab)
+    served = sum(one.tokens for one in ledger.served)
+    for rule, planted in [
+        ("approvals", {"ran": [*ledger.ran, "slow"]}),
+        ("approvals", {"ran": [*ledger.ran, "other"]}),
+        ("approvals", {"ran": ledger.ran[1:]}),
+        ("key", {"environments": f"OPENAI_API_KEY={REAL_KEY}"}),
+        ("charge", {"charged": served - 1}),
+        ("budget", {"served_without_budget": 1}),
+        ("cost", {"costs": ledger.costs | {"beta": ledger.costs["beta"] + 1}}),
+        ("cost", {"costs": ledger.costs | {"gamma": 0}}),
+        ("history", {"served": [*ledger.served, Served("alpha", 0, ["prompt 2"])]}),
+        ("merge", {"changelog": [*ledger.changelog, "half"]}),
+        ("tests", {"pushed": [*ledger.pushed, "untested"]}),
+        ("lock", {"tests": sorted(ledger.tests)}),
+    ]:
+        assert rules_broken_by(replace(ledger, **planted)) == {rule}, planted
+
+
+def test_the_command_repairs_and_merges_a_sample_job(monkeypatch, capsys):
+    """tests/e2e/test_examples.py runs all of them."""
+    monkeypatch.setattr(sample, "PROMPTS", sample.PROMPTS[:1])
+    monkeypatch.setattr(command, "playground", partial(playground, nodes=1))
+    with patch.dict(os.environ):
+        assert command.main([]) == 0
+    output = capsys.readouterr().out
+    assert re.search(r"(?s)> Add tips.*asks for approval.*> Fix the tests.*merged as", output)
+    assert re.search(r"merged 1 of 1 jobs into coding-agents: [1-9]\d+ tokens", output)
+
+
+PLANTED = {
+    "an approved turn is repeated": ("approvals", "jobs.py", "key=key)", "key=key, repeatable=True)"),
+    "an approval is not used up": ("approvals", "turns.py", "self.approved = None", "pass"),
+    "the agent gets the key": ("key", "process.py", '"NO_BROWSER": "1"', '"COPY": os.environ["OPENAI_API_KEY"]'),
+    "the tests get the key": ("key", "jobs.py", 'job.test, cwd=root / "repo", env=env', 'job.test, cwd=root / "repo"'),
+    "requests bypass the budget": ("budget", "proxy.py", 'BUDGET = "coding-agents/tokens"', "BUDGET = None"),
+    "each turn starts a session": ("history", "turns.py", "if not previous.session_id:", "if True:"),
+    "the lock is shared": ("lock", "jobs.py", '{job.branch}"):', '{job.branch}", shared=True):'),
+    "the tests are skipped": ("tests", "jobs.py", "job.test, cwd=", "job.test if not tip else 'true', cwd="),
+}  # fmt: skip
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", PLANTED)
+async def test_the_ledger_catches_a_bug_in_the_example(bug, tmp_path):
+    rule, name, old, new = PLANTED[bug]
+    shutil.copytree(ROOT / "examples", tmp_path / "source/examples")
+    path = tmp_path / "source/examples/coding_agents" / name
+    assert path.read_text().count(old) == 1
+    path.write_text(path.read_text().replace(old, new))
+    async with open_lab(tmp_path, "scripted", nodes=3, source=tmp_path / "source") as lab:
+        ledger, _ = await trials.six_faults(lab)
+    assert rule in rules_broken_by(ledger)
