@@ -57,6 +57,7 @@ nav:
           - guides/frameworks/openai-agents.md
           - guides/frameworks/others.md
           - guides/frameworks/mcp.md
+          - guides/coding-agents.md
           - guides/coding-assistants.md
       - Workflows:
           - guides/workflows.md

@@ -15,6 +15,7 @@ from agentnode import (
     ApprovalRejectedError,
     Context,
     PermanentError,
+    Retry,
     UnfinishedSideEffectError,
     WaitTimeoutError,
     minutes,
@@ -56,7 +57,8 @@ class Problem:
     is_new_conflict: bool = False
 
 
-@agent.task(durable_output=True)
+# A lost worker uses up an attempt, and a conversation can last for days.
+@agent.task(durable_output=True, retry=Retry(20, backoff_max_ms=minutes(1)))
 async def run_job(ctx: Context, job: Job) -> Outcome:
     async with ctx.workspace(ignore=[..., *CACHES]) as root:
         start = await ctx.step(check_out, ctx, root, job)
@@ -114,9 +116,12 @@ async def check_out(ctx: Context, root: Path, job: Job) -> str:
     """Clone the repository, and return the commit that the job starts from."""
     (root / "repo").mkdir()
     (root / "home").mkdir()
-    await git(ctx, root, "clone", "--no-local", "--origin=origin", "--", job.repository, ".")
-    start = await branch_tip(ctx, root, job) or "HEAD"
-    await git(ctx, root, "checkout", "-B", job.branch, start)
+    try:
+        await git(ctx, root, "clone", "--no-local", "--origin=origin", "--", job.repository, ".")
+        start = await branch_tip(ctx, root, job) or "HEAD"
+        await git(ctx, root, "checkout", "-B", job.branch, start)
+    except GitError as error:  # probably a wrong address, or a missing permission
+        raise PermanentError(str(error)) from None
     await git(ctx, root, "config", "user.name", "Coding agent")
     await git(ctx, root, "config", "user.email", "agent@example.invalid")
     return await git(ctx, root, "rev-parse", "HEAD")
@@ -155,7 +160,13 @@ async def merge(ctx: Context, root: Path, job: Job) -> str | Problem:
         return Problem(f"Fix the tests, which timed out after {TEST_MINUTES} minutes: {job.test}")
     if tests.returncode:
         return Problem(f"Fix the tests: {job.test}\n{(tests.stdout + tests.stderr)[-5_000:]}")
-    await git(ctx, root, "push", "origin", f"HEAD:refs/heads/{job.branch}")
+    try:
+        await git(ctx, root, "push", "origin", f"HEAD:refs/heads/{job.branch}")
+    except GitError as error:
+        await git(ctx, root, "fetch", "origin")
+        if await branch_tip(ctx, root, job) != tip:
+            raise  # a push from outside the fleet came first, so the next attempt merges again
+        raise PermanentError(str(error)) from None
     return await git(ctx, root, "rev-parse", "HEAD")
 
 

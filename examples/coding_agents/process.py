@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
-from agentnode import Context
+from agentnode import Context, PermanentError
 from examples.coding_agents.proxy import Proxy
 
 EXIT_TIMEOUT_S = 10
@@ -21,6 +21,7 @@ CACHES = ["/home/.cache/", "/home/.npm/", "/home/.codex/tmp/"]  # not worth stor
 
 CODEX_CONFIG = """\
 model_provider = "coord"
+allow_login_shell = false
 check_for_update_on_startup = false
 analytics = {{ enabled = false }}
 feedback = {{ enabled = false }}
@@ -57,6 +58,10 @@ def configure(agent: str, home: Path, proxy: Proxy) -> tuple[list[str], dict[str
             return ["claude-agent-acp"], env | dict.fromkeys(off.split(), "1")
         case "codex":
             _write(home / ".codex/config.toml", CODEX_CONFIG.format(url=proxy.url))
+            # Codex replays its history from this index, but its model gets the transcript. With
+            # the index rebuilt, a replay shows what the transcript has lost.
+            for index in home.glob(".codex/thread_history_*.sqlite*"):
+                index.unlink()
             return ["codex-acp"], env | {"INITIAL_AGENT_MODE": "read-only"}
         case "opencode":
             config = {
@@ -91,6 +96,8 @@ async def agent_process(
     async def run(folder: str, stdin: asyncio.StreamWriter) -> None:
         redirected = ["sh", "-c", 'exec "$@" < "$0/stdin" > "$0/stdout"', folder, *command]
         done = await ctx.exec(redirected, cwd=root / "repo", env=env)
+        if done.returncode in (126, 127):  # the shell's codes for a command that cannot start
+            raise PermanentError(f"install {command[0]} on the worker: {done.stderr.strip()}")
         if not stdin.is_closing():
             raise RuntimeError(
                 f"{agent} exited with code {done.returncode}: {done.stderr[-1_000:]}"

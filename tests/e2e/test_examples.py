@@ -31,6 +31,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
+        (["coding-agents"], "merged 3 of 3 jobs"),
         (["evaluation"], "twice"),
         (["fixer"], "the tests of the delivered copy: exit code 0"),
         (["training"], "the weights are equal"),

@@ -68,6 +68,10 @@ class Lab:
     def lines(self, name: str) -> list[str]:
         return path.read_text().splitlines() if (path := self.folder / name).exists() else []
 
+    def logs(self) -> str:
+        logs = sorted(self.folder.glob("worker-*.log"))
+        return "\n".join(f"{one.name}:\n{one.read_text()[-3_000:]}" for one in logs)
+
     def processes(self) -> list[psutil.Process]:
         """Return the processes that work in a workspace."""
         disk = str(self.folder / "disk")
@@ -151,9 +155,8 @@ class Lab:
             if task.result and json.loads(task.result)["commit"]:
                 ledger.merged.append(job)
             cost = json.loads(await self.coord(f"cost --run {task_id} -o json"))["total"]
-            ledger.costs[job] = sum(
-                cost[f"{one}_tokens"] for one in ("input", "output", "estimated")
-            )
+            ledger.costs[job] = cost["input_tokens"] + cost["output_tokens"]
+            ledger.estimates[job] = cost["estimated_tokens"]
         ledger.charged = (await self.client.limits.get(BUDGET)).spent
         ledger.ran, ledger.tests, ledger.pushed = map(self.lines, ("ran", "tests", "pushed"))
         ledger.environments = "\n".join(self.lines("environments"))
@@ -226,6 +229,5 @@ async def open_lab(folder: Path, agent: str, nodes: int, source: Path = ROOT) ->
             for job, task_id in lab.tasks.items():
                 with suppress(Exception):
                     error.add_note(f"{job}: {await lab.coord(f'task explain {task_id}')}")
-            for log in sorted(folder.glob("worker-*.log")):
-                error.add_note(f"{log.name}:\n{log.read_text()[-3_000:]}")
+            error.add_note(lab.logs())
             raise

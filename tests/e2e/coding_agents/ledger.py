@@ -34,7 +34,8 @@ class Ledger:
     changelog: list[str] = field(default_factory=list)
     # What coord claims, in tokens.
     charged: int = 0
-    costs: dict[str, int] = field(default_factory=dict)  # by job, with estimates
+    costs: dict[str, int] = field(default_factory=dict)  # by job
+    estimates: dict[str, int] = field(default_factory=dict)  # for its interrupted requests
 
     def violations(self) -> list[str]:
         return [*self._of_calls(), *self._of_model(), *self._of_merges()]
@@ -52,16 +53,19 @@ class Ledger:
             yield f"charge: {total} tokens were served, and {self.charged} charged"
         if self.served_without_budget:
             yield f"budget: {self.served_without_budget} requests were served after it was spent"
-        for job in sorted({one.job for one in self.served}):
-            requests = [one for one in self.served if one.job == job]
+        known, estimated = sum(self.costs.values()), sum(self.estimates.values())
+        if not known <= total <= known + estimated:
+            yield f"cost: {total} tokens were served, and the costs have {known} + {estimated}"
+        for job in sorted({one.job for one in self.served if one.prompts is not None}):
+            requests = [one for one in self.served if one.job == job and one.prompts is not None]
             served, cost = sum(one.tokens for one in requests), self.costs.get(job, 0)
-            if cost < served or (cost > served and all(one.is_complete for one in requests)):
+            if served > cost + self.estimates.get(job, 0):
                 yield f"cost: {job} was served {served} tokens, and its cost has {cost}"
-            known: set[str] = set()
-            for one in (one for one in requests if one.prompts is not None):
-                if missing := known - set(one.prompts):
+            seen: set[str] = set()
+            for one in requests:
+                if missing := seen - set(one.prompts):
                     yield f"history: {job} has lost {sorted(missing)}"
-                known |= set(one.prompts) if one.is_complete else set()
+                seen |= set(one.prompts) if one.is_complete else set()
 
     def _of_merges(self):
         if sorted(self.changelog) != sorted(self.merged):

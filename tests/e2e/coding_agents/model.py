@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import threading
+import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -156,10 +157,11 @@ class _Handler(BaseHTTPRequestHandler):
         if key != REAL_KEY or path.endswith("/count_tokens"):
             self.send_error(401 if key != REAL_KEY else 404)
             return
-        (self.server.requests / f"{len(self.server.ledger.served)}.json").write_bytes(data)
+        (self.server.requests / f"{time.time_ns()}.json").write_bytes(data)
         body, read = json.loads(data), len(data.split())
         prompts, results = _read(body)
-        is_main = bool(_tools(body) and prompts)  # agents also ask for titles
+        # Agents also ask for titles: Codex in a JSON format, and the others without tools.
+        is_main = bool(_tools(body) and prompts and "format" not in body.get("text", ()))
         call = _next_call(body, prompts, results) if is_main else None
         job = re.search(rb"Job (\w+), prompt", data)
         numbers = re.findall(r"Job \w+, (prompt \d+)", " ".join(prompts)) if is_main else None
@@ -169,6 +171,8 @@ class _Handler(BaseHTTPRequestHandler):
             parts = [text[:10], text[10:]]
         else:
             events = (_messages if "messages" in body else _responses)(body["model"], call, read)
+            if "format" in body.get("text", ()):
+                events[-2]["item"]["content"][0]["text"] = '{"title": "A job"}'
             kind = "text/event-stream"
             parts = [f"event: {one['type']}\ndata: {json.dumps(one)}\n\n" for one in events]
         if stalls := is_main and self.server.stall_next:

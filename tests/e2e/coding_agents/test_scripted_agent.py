@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
@@ -24,9 +25,10 @@ def rules_broken_by(ledger) -> set[str]:
     return {one.partition(":")[0] for one in ledger.violations()}
 
 
-async def test_six_faults(tmp_path):
+async def test_six_faults_and_a_lost_history(tmp_path):
     async with open_lab(tmp_path, "scripted", nodes=3) as lab:
-        ledger = await trials.faults(lab)
+        ledger = deepcopy(await trials.faults(lab))
+        await trials.lost_history(lab)
     served = sum(one.tokens for one in ledger.served)
     for rule, planted in [
         ("approvals", {"ran": [*ledger.ran, "slow"]}),
@@ -36,7 +38,7 @@ async def test_six_faults(tmp_path):
         ("charge", {"charged": served - 1}),
         ("budget", {"served_without_budget": 1}),
         ("cost", {"costs": ledger.costs | {"beta": ledger.costs["beta"] + 1}}),
-        ("cost", {"costs": ledger.costs | {"gamma": 0}}),
+        ("cost", {"estimates": {}}),
         ("history", {"served": [*ledger.served, Served("alpha", 0, ["prompt 2"])]}),
         ("merge", {"changelog": [*ledger.changelog, "half"]}),
         ("tests", {"pushed": [*ledger.pushed, "untested"]}),
@@ -56,16 +58,17 @@ def test_the_command_repairs_and_merges_a_sample_job(monkeypatch, capsys):
     assert re.search(r"merged 1 of 1 jobs into coding-agents: [1-9]\d+ tokens", output)
 
 
+# The rule that each bug breaks, its file, the correct text and the wrong one.
 PLANTED = {
-    "an approved turn is repeated": ("approvals", "jobs.py", "key=key)", "key=key, repeatable=True)"),
-    "an approval is not used up": ("approvals", "turns.py", "self.approved = None", "pass"),
-    "the agent gets the key": ("key", "process.py", '"NO_BROWSER": "1"', '"COPY": os.environ["OPENAI_API_KEY"]'),
-    "the tests get the key": ("key", "jobs.py", 'job.test, cwd=root / "repo", env=env', 'job.test, cwd=root / "repo"'),
-    "requests bypass the budget": ("budget", "proxy.py", 'BUDGET = "coding-agents/tokens"', "BUDGET = None"),
-    "each turn starts a session": ("history", "turns.py", "if not previous.session_id:", "if True:"),
-    "the lock is shared": ("lock", "jobs.py", '{job.branch}"):', '{job.branch}", shared=True):'),
-    "the tests are skipped": ("tests", "jobs.py", "job.test, cwd=", "job.test if not tip else 'true', cwd="),
-}  # fmt: skip
+    "repeated-turn": ("approvals", "jobs.py", "key=key)", "key=key, repeatable=True)"),
+    "reused-approval": ("approvals", "turns.py", "self.approved = None", "pass"),
+    "key-for-agent": ("key", "process.py", '"NO_BROWSER": "1"', '"X": os.getenv("OPENAI_API_KEY")'),
+    "key-for-tests": ("key", "jobs.py", "env=env, timeout_ms", "timeout_ms"),
+    "no-budget": ("budget", "proxy.py", 'BUDGET = "coding-agents/tokens"', "BUDGET = None"),
+    "forgetful-agent": ("history", "scripted_agent.py", '(session_id), "', '(session_id)[-4:], "'),
+    "shared-lock": ("lock", "jobs.py", '{job.branch}"):', '{job.branch}", shared=True):'),
+    "skipped-tests": ("tests", "jobs.py", "job.test, cwd=", "'true' if tip else job.test, cwd="),
+}
 
 
 @pytest.mark.long

@@ -111,9 +111,9 @@ async def _merge_with_a_conflict(lab: Lab) -> None:
 
 async def faults(lab: Lab) -> Ledger:
     ledger, rejected = await six_faults(lab)
-    assert ledger.violations() == []
-    assert sorted(ledger.merged) == ["alpha", "beta"]
-    assert ledger.approved == ["alpha", "beta", "slow"]
+    assert not ledger.violations(), ledger.violations()
+    assert sorted(ledger.merged) == ["alpha", "beta"], ledger.merged
+    assert ledger.approved == ["alpha", "beta", "slow"], ledger.approved
     second, interrupted = rejected
     assert "record alpha" in second
     assert "record slow" in interrupted
@@ -121,7 +121,7 @@ async def faults(lab: Lab) -> Ledger:
     output = await lab.coord(f"task follow {lab.tasks['alpha']}")
     assert "> Resolve the merge conflicts in:\nCHANGELOG.md" in output
     assert output.count("> Job alpha, prompt 2.") == 1
-    assert output.count(ANSWER) == 3
+    assert output.count(ANSWER) == 3, output
     return ledger
 
 
@@ -147,21 +147,21 @@ async def swapped_calls(lab: Lab) -> None:
 
 async def lost_history(lab: Lab) -> None:
     """While the job is paused, its transcript loses the last turn. OpenCode loses its database."""
-    await lab.submit("alpha", "Hello.")
-    await lab.waiting("alpha")
-    await lab.say("alpha", "Remember this.")
-    await lab.waiting("alpha")
-    await lab.coord(f"task pause {lab.tasks['alpha']}")
-    await lab.say("alpha", "What did I say?")
+    await lab.submit("delta", "Hello.")
+    await lab.waiting("delta")
+    await lab.say("delta", "Remember this.")
+    await lab.waiting("delta")
+    await lab.coord(f"task pause {lab.tasks['delta']}")
+    await lab.say("delta", "What did I say?")
     served = len(lab.ledger.served)
-    assert "paused" in await lab.coord(f"task explain {lab.tasks['alpha']}")
+    assert "paused" in await lab.coord(f"task explain {lab.tasks['delta']}")
     (lab.folder / "before-start").write_text(
         """find "$HOME" -name '*.jsonl' -exec sed -i '/Remember this/,$d' {} +\n"""
         """find "$HOME" -name 'opencode*.db*' -delete\n"""
     )
-    await lab.coord(f"task resume {lab.tasks['alpha']}")
-    await lab.waiting("alpha")
-    task = await lab.client.tasks.get(lab.tasks["alpha"])
+    await lab.coord(f"task resume {lab.tasks['delta']}")
+    await lab.waiting("delta")
+    task = await lab.client.tasks.get(lab.tasks["delta"])
     assert task.finished, "the agent has continued without its history"
     assert "the agent has lost the history" in task.last_error
     assert len(lab.ledger.served) == served

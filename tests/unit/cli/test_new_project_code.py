@@ -16,6 +16,7 @@ import pytest
 from agentnode import TaskFailedError
 from coord.cli import new
 from coord.testing import crash_everywhere
+from tests.support.repositories import git, git_environment, new_repository
 
 CHILD = """    await ctx.start(archive)
     return "\\n".join(notes)
@@ -52,8 +53,8 @@ def load(project, monkeypatch):
 
 @pytest.fixture
 def example(project) -> str:
-    (code,) = re.findall(r"```python\n(.*?)```", (project / "AGENTS.md").read_text(), re.DOTALL)
-    return code
+    blocks = re.findall(r"```python\n(.*?)```", (project / "AGENTS.md").read_text(), re.DOTALL)
+    return "\n\n".join(blocks)
 
 
 @pytest.mark.slow
@@ -178,3 +179,17 @@ async def test_only_an_unrecorded_argument_parks_the_example(load, example, clus
     task = await cluster.client.tasks.get(handle.task_id)
     approvals = await cluster.client.tasks.approvals(handle.task_id)
     assert (bool(task.parked), bool(approvals)) == (parks, not parks)
+
+
+@pytest.mark.slow
+async def test_concurrent_notes_are_all_pushed(load, example, cluster, tmp_path, monkeypatch):
+    for name, value in git_environment().items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path / "disk"))
+    git(tmp_path, "clone", "--bare", str(new_repository(tmp_path / "first")), "origin")
+    module, origin = load(example), str(tmp_path / "origin")
+    cluster.work(module.agent)
+    for handle in [await module.add_note.submit(origin, note) for note in ("one", "two; $HOME")]:
+        await handle.result()
+    log = subprocess.check_output(["git", "-C", origin, "log", "--format=%s"], text=True)  # noqa: ASYNC221
+    assert sorted(log.splitlines()) == ["Begin", "one", "two; $HOME"]

@@ -1,0 +1,271 @@
+"""The parts of examples/coding_agents. tests/e2e/coding_agents runs the whole, under faults."""
+
+import asyncio
+import json
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import httpx
+import pytest
+from acp import RequestError, schema
+from starlette.responses import Response
+
+from agentnode import OutputChunk, PermanentError, SideEffectNotDoneError, TaskFailedError
+from coord.testing import LocalCluster
+from examples.coding_agents import jobs, proxy, turns
+from examples.coding_agents.__main__ import parse
+from examples.coding_agents.serving import serving
+from examples.coding_agents.turns import Client, Turn
+from tests.support.pages import Page, Shell
+from tests.support.repositories import git, new_repository
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+CALL = {"title": "Edit", "kind": "edit", "raw_input": {"path": "a"}}
+DIFF = {"type": "diff", "path": "a", "new_text": "other"}
+OPTIONS = [
+    schema.PermissionOption(option_id=kind, name=kind, kind=kind)
+    for kind in ("allow_always", "allow_once", "reject_once")
+]
+PROMPT, ANSWER = ("user", "Hi (This is turn 2.)"), ("agent", "All done.")
+
+
+def connected(approved=None, history=(), *, can_load=True):
+    """Return a client, and a stand-in for an agent that replays this history."""
+    client, agent = Client(SimpleNamespace(emit=lambda _: None), approved), AsyncMock()
+    agent.initialize.return_value.agent_capabilities.load_session = can_load
+
+    async def replay(**_):
+        for role, text in history:
+            kind = schema.UserMessageChunk if role == "user" else schema.AgentMessageChunk
+            content = schema.TextContentBlock(type="text", text=text)
+            update = kind(session_update=f"{role}_message_chunk", content=content)
+            await client.session_update("s", update)
+
+    agent.load_session.side_effect = replay
+    client.on_connect(agent)
+    return client, agent
+
+
+@pytest.mark.parametrize(
+    ("calls", "expected"),
+    [
+        ([CALL, CALL], ["allow_once", None]),
+        ([CALL | {"raw_input": {"path": "b"}}], [None]),
+        ([CALL | {"kind": "delete"}], [None]),
+        ([CALL | {"content": [DIFF]}], [None]),
+        ([CALL | {"title": "Other"}, CALL], [None, None]),
+    ],
+)
+async def test_an_approval_permits_one_equal_call(calls, expected):
+    client, agent = connected(approved=CALL)
+    chosen = []
+    for number, call in enumerate(calls):
+        asked = schema.ToolCallUpdate(tool_call_id=str(number), **call)
+        outcome = (await client.request_permission("s", asked, OPTIONS)).outcome
+        chosen.append(getattr(outcome, "option_id", None))
+    assert chosen == expected
+    assert agent.cancel.await_count == expected.count(None)
+
+
+@pytest.mark.parametrize(
+    ("history", "is_whole"),
+    [
+        ([PROMPT, ("agent", "All\n"), ("agent", "done.")], True),
+        ([], False),
+        ([("user", "Hi (This is turn 1.)"), ANSWER], False),
+        ([ANSWER, PROMPT], False),
+    ],
+)
+async def test_a_session_must_have_its_last_turn(history, is_whole):
+    client, agent = connected(history=history)
+    opening = client.open_session(agent, "/repo", Turn(2, "s", "All done."))
+    if is_whole:
+        assert await opening == "s"
+    else:
+        with pytest.raises(PermanentError, match="turn 2 is missing or incomplete"):
+            await opening
+
+
+async def test_an_agent_that_cannot_load_its_session_is_an_error():
+    client, agent = connected(can_load=False)
+    with pytest.raises(PermanentError, match="cannot load sessions"):
+        await client.open_session(agent, "/repo", Turn())
+    client, agent = connected()
+    agent.load_session.side_effect = RequestError(-32002, "no such session")
+    with pytest.raises(PermanentError, match="lost the history of session s: no such session"):
+        await client.open_session(agent, "/repo", Turn(2, "s"))
+
+
+@pytest.mark.parametrize(
+    ("code", "approved", "error", "words"),
+    [
+        (1, None, RuntimeError, "my-agent exited with code 1: why"),
+        (1, CALL, SideEffectNotDoneError, "failed before the call"),
+        (127, None, PermanentError, "install my-agent on the worker: why"),
+    ],
+)
+async def test_an_agent_exits_early(code, approved, error, words, tmp_path):
+    done = SimpleNamespace(returncode=code, stderr="why")
+    ctx = SimpleNamespace(exec=AsyncMock(return_value=done))
+    with pytest.raises(error, match=words):
+        await turns.take_turn(ctx, tmp_path, "my-agent", Turn(), "Hi", approved)
+
+
+@pytest.fixture
+async def provider(monkeypatch):
+    """It answers with the status in the request's body, and quotes the key. 0 means no answer."""
+    seen = SimpleNamespace(requests=0, hang_ups=0)
+
+    async def app(scope, receive, send):
+        seen.requests += 1
+        if status := json.loads((await receive())["body"])["status"]:
+            quote = dict(scope["headers"])[b"authorization"] if status == 401 else b"reply"
+            await Response(quote, status, {"retry-after": "7"})(scope, receive, send)
+        else:
+            await receive()
+            seen.hang_ups += 1
+
+    async with serving(app) as url:
+        client = type(proxy._openai)(base_url=url, api_key="real-key", max_retries=0)
+        monkeypatch.setitem(proxy.ROUTES, "/v1/responses", (client, "/responses"))
+        async with client:
+            yield seen
+
+
+async def post(to: proxy.Proxy, status: int, path="/v1/responses", key=None) -> httpx.Response:
+    async with httpx.AsyncClient(verify=False, trust_env=False, timeout=None) as client:
+        headers = {"authorization": f"Bearer {key or to.key}"}
+        return await client.post(to.url + path, json={"status": status}, headers=headers)
+
+
+async def test_the_proxy_forwards_only_the_turns_model_requests(provider):
+    async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks) as one:
+        assert (await post(one, 200, key="other")).status_code == 401
+        assert (await post(one, 200, path="/v1/files")).status_code == 404
+        assert provider.requests == 0
+        for status in 200, 429:
+            reply = await post(one, status)
+            assert (reply.status_code, reply.text) == (status, "reply")
+            assert reply.headers["retry-after"] == "7"
+        abandoned = tasks.create_task(post(one, 0))
+        await eventually(lambda: provider.requests == 3)
+        abandoned.cancel()
+        await eventually(lambda: provider.hang_ups == 1)
+
+
+async def test_a_rejected_key_ends_the_turn_and_is_not_quoted(provider):
+    with pytest.raises(ExceptionGroup) as caught:
+        async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks) as one:
+            await post(one, 401)
+    assert caught.group_contains(PermanentError, match="rejected the worker's API key")
+    assert "real-key" not in str(caught.value.exceptions[0])
+
+
+@pytest.fixture
+def origin(tmp_path, monkeypatch) -> Path:
+    monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path / "disk"))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    return new_repository(tmp_path / "origin")
+
+
+def use_agent(monkeypatch, content: str, wants=None) -> None:
+    """Replace each turn by one that writes this content to a file."""
+
+    async def take_turn(ctx, root, agent, previous: Turn, prompt: str, approved=None) -> Turn:
+        ctx.emit(f"> {prompt}\n")
+        if content:
+            (root / "repo/file").write_text(content)
+        return Turn(previous.number + 1, "s", "Done.", wants)
+
+    monkeypatch.setattr(jobs, "take_turn", take_turn)
+
+
+@pytest.mark.parametrize(
+    ("content", "test", "words"),
+    [("text\n", "false", "Fix the tests"), ("<<<<<<< HEAD\n", "true", "conflicts that remain")],
+)
+async def test_a_broken_change_is_never_merged(origin, monkeypatch, content, test, words):
+    use_agent(monkeypatch, content)
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), test))
+        with pytest.raises(TaskFailedError, match=f"not merged after 3 repairs.*{words}"):
+            await handle.result()
+        output = [one.value async for one in handle.stream() if isinstance(one, OutputChunk)]
+    assert "".join(output).count(words) == 3
+    git(origin, "branch", "coding-agents")  # which fails if it exists
+
+
+async def test_a_job_without_a_change_merges_nothing(origin, monkeypatch):
+    use_agent(monkeypatch, "")
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), "false"))
+        assert await handle.result() == jobs.Outcome("Done.", None)
+
+
+async def test_a_push_from_outside_is_merged_and_tested_too(origin, tmp_path, monkeypatch):
+    use_agent(monkeypatch, "text\n")
+    git(origin, "commit", "--allow-empty", "-m", "Outside")
+    git(origin, "branch", "outside")
+    git(origin, "reset", "HEAD~")
+    test = (
+        f"git log --format=%s >> {tmp_path}/tested; git -C {origin} branch coding-agents outside; :"
+    )
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), test))
+        git(origin, "merge-base", "--is-ancestor", "outside", (await handle.result()).commit)
+    tested = (tmp_path / "tested").read_text().splitlines()
+    assert (tested.count("Work"), tested.count("Outside")) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("folder", "branch", "words"),
+    [("missing", "new", "git clone failed"), ("origin", "main", "git push failed.*checked out")],
+)
+async def test_a_wrong_target_is_not_retried(origin, monkeypatch, folder, branch, words):
+    use_agent(monkeypatch, "text\n")
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        job = jobs.Job("Work", str(origin.with_name(folder)), "true", branch)
+        handle = await jobs.run_job.submit(job)
+        with pytest.raises(TaskFailedError, match=f"(?s){words}"):
+            await handle.result()
+        assert (await handle.info()).attempt == 1
+
+
+async def test_the_guides_commands(origin, monkeypatch):
+    use_agent(monkeypatch, "text\n", wants=CALL)
+    page = Page("guides/coding-agents.md")
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        shell = Shell(cluster.client.endpoints)
+        await shell.run(page.block("run_job").replace("git@example.com:shop.git", str(origin)))
+        handle = jobs.run_job.handle(shell.variables["task"])
+        await handle.wait_for_approval("tool")
+        *lines, follow = page.block("task pause").splitlines()
+        assert "raw_input" in await shell.run("\n".join(lines))
+        with pytest.raises(AssertionError, match="exited with"):  # as for any cancelled task
+            await shell.run(follow)
+        assert (await handle.info()).state.name == "CANCELLED"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("repo job --agent codex", "pass a repository, at least one job, --agent and --test"),
+        ("--agent codex", "pass a repository"),
+        ("repo job --agent codex --test true", "set ANTHROPIC_API_KEY or OPENAI_API_KEY"),
+        ("--budget 0", "at least 1"),
+    ],
+)
+def test_bad_arguments(arguments, words, capsys, monkeypatch):
+    for name in "ANTHROPIC_API_KEY", "OPENAI_API_KEY":
+        monkeypatch.delenv(name, raising=False)
+    with pytest.raises(SystemExit):
+        parse(arguments.split())
+    assert words in capsys.readouterr().err
