@@ -12,6 +12,7 @@ from acp import RequestError, schema
 from starlette.responses import Response
 
 from agentnode import OutputChunk, PermanentError, SideEffectNotDoneError, TaskFailedError
+from coord.cli.exits import CommandError
 from coord.testing import LocalCluster
 from examples.coding_agents import jobs, proxy, turns
 from examples.coding_agents.__main__ import parse
@@ -238,6 +239,25 @@ async def test_a_wrong_target_is_not_retried(origin, monkeypatch, folder, branch
         assert (await handle.info()).attempt == 1
 
 
+async def test_an_agent_that_fails_after_its_call_is_not_repeated(origin, monkeypatch):
+    async def take_turn(ctx, root, agent, previous: Turn, prompt: str, approved=None) -> Turn:
+        if approved:
+            await ctx.exec(["touch", "half-done"], cwd=root / "repo")
+            raise RuntimeError("the agent has crashed")
+        return Turn(previous.number + 1, "s", prompt, None if previous.number else CALL)
+
+    monkeypatch.setattr(jobs, "take_turn", take_turn)
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), "true"))
+        await handle.wait_for_approval("tool")
+        await handle.decide("tool")
+        again = await cluster.client.tasks.approval_content(await handle.wait_for_approval("tool"))
+        assert again == {"call": CALL, "warning": jobs.INTERRUPTED}
+        await handle.decide("tool", approve=False, reason="Once is enough.")
+        assert await handle.result() == jobs.Outcome("The call is rejected. Once is enough.", None)
+
+
 async def test_the_guides_commands(origin, monkeypatch):
     use_agent(monkeypatch, "text\n", wants=CALL)
     page = Page("guides/coding-agents.md")
@@ -249,9 +269,8 @@ async def test_the_guides_commands(origin, monkeypatch):
         await handle.wait_for_approval("tool")
         *lines, follow = page.block("task pause").splitlines()
         assert "raw_input" in await shell.run("\n".join(lines))
-        with pytest.raises(AssertionError, match="exited with"):  # as for any cancelled task
+        with pytest.raises(CommandError, match="is cancelled"):
             await shell.run(follow)
-        assert (await handle.info()).state.name == "CANCELLED"
 
 
 @pytest.mark.parametrize(

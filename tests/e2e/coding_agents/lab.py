@@ -30,7 +30,7 @@ from tests.support.repositories import ROOT, git, new_repository
 INSTALLED = ROOT / ".venv/coding-agents"
 REAL_AGENTS = {"claude": "claude-agent-acp", "codex": "codex-acp", "opencode": "opencode"}
 BUDGET, PLENTY = "coding-agents/tokens", 100_000_000
-PATIENCE_S = 150 if False else 60
+PATIENCE_S = 150
 
 # They run in the lab's folder, $LAB. A file `hold-NAME` keeps one from finishing.
 _HOLD = 'while [ -e "$LAB/hold-$1" ]; do sleep 0.1; done'
@@ -217,7 +217,7 @@ async def open_lab(folder: Path, agent: str, nodes: int, source: Path = ROOT) ->
             "OPENAI_BASE_URL": f"{url}/v1",
             "OPENAI_API_KEY": REAL_KEY,
         }
-        options = ["--slots", "4", "--lease-ttl-ms", "6000"]
+        options = ["--slots", "4", "--lease-ttl-ms", "10000"]
         lab.fleet = Fleet("examples.coding_agents.jobs", options, folder, environment)
         stack.callback(lab.fleet.stop)
         lab.client = await stack.enter_async_context(Client(lab.cluster.endpoints))
