@@ -36,7 +36,9 @@ from agentnode.errors import (
 )
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.context import AsyncTaskContext
+from agentnode.replay.calls.events import JSON_TEXT
 from coord.client import TaskSpec
+from coord.common import exact_json
 
 MAX_REQUESTS: Final = 64
 _CALL_FIELDS: Final = {"call", "id", "payload", "queue", "max_attempts", "hedge_after_ms"}
@@ -142,11 +144,14 @@ class Dialogue:
         names = [signals] if isinstance(signals, str) else [_text(one) for one in signals]
         try:
             event = await self._context.wait_any(
-                *names, timeout_ms=request.get("timeout_ms"), key=request.get("key")
+                *names,
+                returns=JSON_TEXT,
+                timeout_ms=request.get("timeout_ms"),
+                key=request.get("key"),
             )
         except WaitTimeoutError:
             return {"timed_out": True}
-        return {"signal": event.name, "value": event.value}
+        return {"signal": event.name, "value": _parsed(event.value)}
 
     async def _sleep(self, duration_ms: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         await self._context.sleep(duration_ms, key=request.get("key"))
@@ -191,18 +196,23 @@ class _JsonTask(NamedTuple):
         if unknown := request.keys() - _CALL_FIELDS:
             raise TypeError(f"unknown field {min(unknown)!r} in a call")
         payload, queue = request.get("payload"), _text(request.get("queue", self.queue))
-        data = json.dumps(payload).encode() if "payload" in request else b""
+        data = exact_json.dumps(payload).encode() if "payload" in request else b""
         spec = TaskSpec(queue, data, type=self.type, max_attempts=request.get("max_attempts", 0))
         hedge_after_ms = check_retry_ms("hedge_after_ms", request.get("hedge_after_ms", 0))
-        identity = [payload, request.get("id")]
+        # With floats, as in the journals of released versions.
+        identity = [json.loads(data or b"null"), request.get("id")]
         return ChildTask(
             spec, identity, _json_or_text, _needs_cluster, hedge_after_ms=hedge_after_ms
         )
 
 
+def _parsed(data: bytes) -> Any:
+    return json.loads(data or b"null", parse_float=exact_json.Number)
+
+
 def _json_or_text(task_id: str, result: bytes) -> Any:
     try:
-        return json.loads(result or b"null")
+        return _parsed(result)
     except ValueError:
         return result.decode(errors="replace")
 

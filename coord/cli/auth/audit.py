@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import operator
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -44,7 +45,7 @@ async def list_audit(
                 break
     if records and records[0].number > after + 1:
         note(_gone_before(records[0].number))
-    records = cli.cut(records, limit, lambda last: f"--after {last.number}")
+    records = cli.cut(records, limit, lambda last: ("--after", last.number))
     if cli.out.is_json:
         cli.out.json({"records": [_json(record) for record in records], **cli.more_json})
         return
@@ -165,7 +166,7 @@ def _exported(path: Path) -> Iterator[tuple[bytes | None, AuditRecord]]:
             fields = json.loads(line)
             previous_hash = fields.pop("previous_hash", None)
             fields["hash"] = bytes.fromhex(fields["hash"])
-            record = AuditRecord(**fields)
+            record = AuditRecord(**fields | {"number": operator.index(fields["number"])})
             yield previous_hash and bytes.fromhex(previous_hash), record
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
             raise CommandError(

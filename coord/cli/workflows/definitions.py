@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import shlex
 from typing import Annotated, Any, Final
 
 import typer
@@ -14,6 +13,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.client import DefinitionInfo
+from coord.common.exact_json import Number
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.workflow.bundle import Bundle
@@ -71,7 +71,7 @@ async def list_definitions(
     """List the latest version of each definition."""
     async with cli.client() as client:
         found = await client.workflows.list_definitions(limit + 1, after)
-    found = cli.cut(found, limit, lambda last: f"--after {shlex.quote(last.name)}")
+    found = cli.cut(found, limit, lambda last: ("--after", last.name))
     if cli.out.is_json:
         cli.out.json({"definitions": [_json(one) for one in found], **cli.more_json})
     else:
@@ -123,6 +123,10 @@ def _yaml(data: dict[str, Any]) -> str:
     from ruamel.yaml import YAML  # takes long to load, and few commands need it
 
     writer: Any = YAML(typ="safe", pure=True)
+    writer.Representer = type("Representer", (writer.Representer,), {})  # leave the library's alone
+    writer.Representer.add_representer(
+        Number, lambda self, one: self.represent_scalar("tag:yaml.org,2002:float", one.text)
+    )
     writer.sort_base_mapping_type_on_output = False
     writer.default_flow_style = None
     writer.width = 120
