@@ -72,10 +72,11 @@ class Lab:
         logs = sorted(self.folder.glob("worker-*.log"))
         return "\n".join(f"{one.name}:\n{one.read_text()[-3_000:]}" for one in logs)
 
-    def processes(self) -> list[psutil.Process]:
-        """Return the processes that work in a workspace."""
-        disk = str(self.folder / "disk")
-        return [p for p in psutil.process_iter(["cwd"]) if (p.info["cwd"] or "").startswith(disk)]
+    def workspaces_in_use(self) -> set[str]:
+        """Return those that hold the working directory of a process."""
+        disk = self.folder / "disk"
+        folders = [Path(one.info["cwd"] or "/") for one in psutil.process_iter(["cwd"])]
+        return {one.relative_to(disk).parts[0] for one in folders if disk in one.parents}
 
     def start_worker(self) -> None:
         self._workers += 1
@@ -83,7 +84,7 @@ class Lab:
 
     async def replace_worker(self, *, loses_disk: bool = False) -> None:
         self.fleet.kill(f"worker-{self._workers}")
-        await until(lambda: not self.processes(), "the agent to die with its worker")
+        await until(lambda: not self.workspaces_in_use(), "the agent to die with its worker")
         if loses_disk:
             shutil.rmtree(self.folder / "disk")
         self.start_worker()

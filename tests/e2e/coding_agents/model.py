@@ -184,10 +184,10 @@ class _Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write("".join(parts[:1] if stalls else parts).encode())
             if stalls:
-                self.server.is_stalled = True
+                self.server.stalled.add(served.job)
                 self.rfile.read()  # until the caller hangs up
         if stalls:
-            self.server.is_stalled = False
+            self.server.stalled.discard(served.job)
 
     def log_message(self, *_):
         pass
@@ -196,7 +196,8 @@ class _Handler(BaseHTTPRequestHandler):
 class Model(ThreadingHTTPServer):
     """With `stall_next`, it begins the next reply and never finishes it."""
 
-    stall_next = is_stalled = False
+    stall_next = False
+    stalled: set[str]  # the jobs that are waiting for such a reply
     ledger: Ledger
     requests: Path  # a folder with a copy of each, for debugging
 
@@ -205,7 +206,7 @@ class Model(ThreadingHTTPServer):
 def scripted_model(ledger: Ledger, requests: Path) -> Iterator[Model]:
     with Model(("127.0.0.1", 0), _Handler) as server:
         requests.mkdir()
-        server.ledger, server.requests = ledger, requests
+        server.ledger, server.requests, server.stalled = ledger, requests, set()
         threading.Thread(target=server.serve_forever).start()
         try:
             yield server

@@ -19,14 +19,18 @@ async def six_faults(lab: Lab) -> tuple[Ledger, list[str]]:
     """Return the ledger, and the requests that the person has rejected."""
     await lab.submit("alpha", f"{change('alpha')} twice")
     await lab.waiting("alpha")
-    await until(lambda: not lab.processes(), "the waiting agent to have no process")
+    await until(lambda: not lab.workspaces_in_use(), "the waiting agent to have no process")
     assert not (await lab.client.tasks.get(lab.tasks["alpha"])).session_id
 
     await _kill_leader_during_an_approved_call(lab)
     rejected = await lab.reject_the_rest("alpha")
     await _spend_the_budget(lab)
-    rejected += await _lose_workers(lab)
+    lab.model.stall_next = True
+    await lab.say("alpha", "Run `echo half >> CHANGELOG.md && record slow`")
+    await until(lambda: "alpha" in lab.model.stalled, "the model to begin its reply")
+    # Meanwhile the worker reports alpha's request. One that it has not reported is never charged.
     await _cancel_during_a_reply(lab)
+    rejected += await _lose_workers(lab)
     await _merge_with_a_conflict(lab)
     return await lab.close_ledger(), rejected
 
@@ -68,9 +72,6 @@ async def _spend_the_budget(lab: Lab) -> None:
 
 async def _lose_workers(lab: Lab) -> list[str]:
     """One dies with its disk while the model replies, and the next during an approved call."""
-    lab.model.stall_next = True
-    await lab.say("alpha", "Run `echo half >> CHANGELOG.md && record slow`")
-    await until(lambda: lab.model.is_stalled, "the model to begin its reply")
     await lab.replace_worker(loses_disk=True)
 
     (hold := lab.folder / "hold-slow").touch()
@@ -82,11 +83,13 @@ async def _lose_workers(lab: Lab) -> list[str]:
 
 
 async def _cancel_during_a_reply(lab: Lab) -> None:
-    lab.model.stall_next = True
+    lab.model.stall_next, others = True, lab.workspaces_in_use()
     await lab.submit("gamma", change("gamma"))
-    await until(lambda: lab.model.is_stalled, "the model to begin its reply")
+    await until(lambda: "gamma" in lab.model.stalled, "the model to begin its reply")
+    assert lab.workspaces_in_use() > others
     await lab.coord(f"task cancel {lab.tasks['gamma']}")
-    await until(lambda: not (lab.model.is_stalled or lab.processes()), "gamma to stop")
+    await until(lambda: "gamma" not in lab.model.stalled, "gamma's request to end")
+    await until(lambda: lab.workspaces_in_use() == others, "gamma's processes to end")
 
 
 async def _merge_with_a_conflict(lab: Lab) -> None:
