@@ -56,10 +56,11 @@ class Ledger:
         known, estimated = sum(self.costs.values()), sum(self.estimates.values())
         if not known <= total <= known + estimated:
             yield f"cost: {total} tokens were served, and the costs have {known} + {estimated}"
+        unattributed = sum(one.tokens for one in self.served if one.prompts is None)
         for job in sorted({one.job for one in self.served if one.prompts is not None}):
             requests = [one for one in self.served if one.job == job and one.prompts is not None]
             served, cost = sum(one.tokens for one in requests), self.costs.get(job, 0)
-            if served > cost + self.estimates.get(job, 0):
+            if not cost - unattributed <= served <= cost + self.estimates.get(job, 0):
                 yield f"cost: {job} was served {served} tokens, and its cost has {cost}"
             seen: set[str] = set()
             for one in requests:

@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
@@ -25,10 +24,9 @@ def rules_broken_by(ledger) -> set[str]:
     return {one.partition(":")[0] for one in ledger.violations()}
 
 
-async def test_six_faults_and_a_lost_history(tmp_path):
+async def test_six_faults(tmp_path):
     async with open_lab(tmp_path, "scripted", nodes=3) as lab:
-        ledger = deepcopy(await trials.faults(lab))
-        await trials.lost_history(lab)
+        ledger = await trials.faults(lab)
     served = sum(one.tokens for one in ledger.served)
     for rule, planted in [
         ("approvals", {"ran": [*ledger.ran, "slow"]}),
@@ -45,6 +43,13 @@ async def test_six_faults_and_a_lost_history(tmp_path):
         ("lock", {"tests": sorted(ledger.tests)}),
     ]:
         assert rules_broken_by(replace(ledger, **planted)) == {rule}, planted
+
+
+@pytest.mark.long
+async def test_a_lost_history(tmp_path):
+    """CI has the same check without processes, in tests/integration."""
+    async with open_lab(tmp_path, "scripted", nodes=1) as lab:
+        await trials.lost_history(lab)
 
 
 def test_the_command_repairs_and_merges_a_sample_job(monkeypatch, capsys):
