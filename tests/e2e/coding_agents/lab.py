@@ -94,7 +94,7 @@ class Lab:
 
     async def set_budget(self, left: int) -> None:
         spent = (await self.client.limits.get(BUDGET)).spent if self.tasks else 0
-        await self.client.limits.set(BUDGET, budget=LimitBudget(spent + left, hard=True))
+        await self.client.limits.set(BUDGET, budget=LimitBudget(max(1, spent + left), hard=True))
 
     # What the person does.
 
