@@ -25,6 +25,7 @@ from agentnode.workspace.disk import LeaseDirectory, neighbour_of, rename
 from agentnode.workspace.open_files import OpenFile, open_files
 from coord.client.blobs.chunks import off_loop
 from coord.common import clock
+from coord.common.findings import Move
 
 _WAIT_FOR_LOCK_S: Final = 5.0  # its holder may be stopping its commands
 _WAIT_FOR_PROCESSES_S: Final = 1.0
@@ -86,9 +87,18 @@ class Home:
             await off_loop(partial(rename, hidden.path / self._leaf, self.root))
             self._hidden = None
             hidden.remove()
+        if (move := self._run.directories.move_of(self._leaf)) is not None:
+            await self.report(move)
         if (item := self._run.directories.record(self._leaf)) is not None:
             await self._run.journal.write_in_order(item)
         self.is_occupied = True
+
+    async def report(self, move: Move) -> None:
+        """Log that the path has changed, and note that in the journal for `explain`."""
+        text = f"the workspace's path has changed to {self.root} {move.explanation}"
+        self._run.warn_once("workspace moved", text)
+        if (item := self._run.directories.note_move(move)) is not None:
+            await self._run.journal.write_in_order(item)
 
     async def move(self) -> NoReturn:
         """End this execution, and have the next one use a new path."""

@@ -40,6 +40,7 @@ from coord.client.files.stored import TaskBlobs
 from coord.client.files.tree import EMPTY, Changes, Tree, diff, is_same, parents_of
 from coord.client.runs.restores import restore_item
 from coord.common import clock
+from coord.common.findings import Move
 from coord.core.base.levels import STABLE_PATHS_LEVEL
 
 _T = TypeVar("_T")
@@ -360,4 +361,7 @@ class Workspace:
             raise RetryLater(0, str(error)) from None
         if stale:
             self._run.warn_once("binary paths", _NOT_RELOCATED.format(paths=described(stale)))
+        # No journal has the path that a named workspace had in its previous run, but its files may.
+        if self.name and (rewritten or stale) and not self._run.directories.has_moved:
+            await self.home.report(Move.COPIED)
         return bool(rewritten)

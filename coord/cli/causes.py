@@ -20,6 +20,7 @@ from coord.client.diagnosis.failures import (
 from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.mailboxes.types import MAILBOX_LABEL
+from coord.client.tasks.paid_steps import paid_notice
 from coord.client.tasks.parked import (
     can_help,
     changes_unfinished_effect,
@@ -83,6 +84,8 @@ async def _of_failure(client: Client, run: AnyRun, depth: int) -> Cause:
             ";\nif an earlier step is out of date, such as a clone, retry"
             f" {id_of(failure.origin)} with --from and that step's entry in its journal"
         )
+    if failure.paid:
+        advice += f";\nin a retry from that step, {failure.paid}"
     if failure.warning:
         advice = f"{failure.warning}:\n{advice}"
     if agent := await failed_receiver(client, failure.origin):
@@ -190,11 +193,13 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         change = await client.tasks.preview_resolve(task.task_id)
     except CoordError:  # it has continued meanwhile, or its worker left no note
         return ""
+    paid = await paid_notice(client, change)
 
     def choice(condition: str, *, rerun: bool) -> str:
         lines = consequences(change, rerun=rerun)
         if len(lines) > _MAX_CONSEQUENCES:
             lines[_MAX_CONSEQUENCES:] = ["and more, which --dry-run lists"]
+        lines += [paid] if rerun and paid else []
         command = command_line(
             "coord task resolve", task.task_id, ("--rerun", rerun), ("--keep", not rerun)
         )

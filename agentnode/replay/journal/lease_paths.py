@@ -18,13 +18,14 @@ import tempfile
 import zlib
 from collections.abc import Callable, Sequence
 from pathlib import PosixPath, PurePath
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError
 from agentnode.interpreter.stack import calling_module
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths, spelled_in
 from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
+from coord.common.findings import Move
 from coord.core.base.levels import STABLE_PATHS_LEVEL
 
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
@@ -32,6 +33,7 @@ MARK: Final = "coord-ws-"
 MARK_BYTES: Final = MARK.encode()
 NAME: Final = re.compile(MARK + r"([0-9a-f]{24})([0-9a-f]{3})([0-9a-f]{4})")
 _ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")
+_BASE_MARK: Final = re.compile(r" base (\w+) ")  # in the key of a record, except in older journals
 _BEFORE_LEAF: Final = re.compile(NAME.pattern + "(?:(?=/(files|[0-9a-f]{16})))?")
 _RECORD_KEY: Final = f"{ASIDE_KEY}the workspace: directory "  # older workers get no run with this
 LOOK_EVENT: Final = "agentnode.workspace.look"
@@ -104,6 +106,15 @@ def leaf_of(workspace: str) -> str:
     return hashlib.sha256(workspace.encode()).hexdigest()[:16] if workspace else "files"
 
 
+class _Place(NamedTuple):
+    """What a record says: which task has used which directory. `base` stands for the base
+    directory, and is empty if the record does not say."""
+
+    task_id: str
+    identity: str
+    base: str
+
+
 class Directories:
     """The directory of each of a run's workspaces, by its leaf. Its ID is derived from the
     workspace's name, or else is unique and begins with the fencing token that first used it."""
@@ -112,7 +123,8 @@ class Directories:
         self._claim, self._namespace = claim, namespace
         self._is_stable = claim.feature_level >= STABLE_PATHS_LEVEL
         self._ids: dict[str, str] = {}
-        self._recorded: dict[str, str] = {}
+        self._recorded: dict[str, _Place] = {}
+        self._moves: set[Move] = set()  # that the journal has
         self._new: set[str] = set()  # leaves
         self._leaves: dict[str, str] = {}  # by ID, also of earlier executions and a fork's source
         self._tokens = {claim.fencing_token}
@@ -126,10 +138,16 @@ class Directories:
         for entry in [one for one in entries if one.key.startswith(_RECORD_KEY)]:
             task_id, leaf, identity = json.loads(entry.outcome)
             self._leaves[identity] = leaf
+            if identity:
+                base = _BASE_MARK.search(entry.key)
+                self._recorded[leaf] = _Place(task_id, identity, base[1] if base else "")
             if task_id == self._claim.task_id and identity:
-                self._ids[leaf] = self._recorded[leaf] = identity
+                self._ids[leaf] = identity
             elif not identity and entry.fencing_token == max(tokens):
                 self.renew(leaf)
+        if self._recorded:
+            keys = {one.stored_key for one in entries}
+            self._moves = {one for one in Move if one.key in keys}
         return [
             one._replace(outcome=_in_bytes(one.outcome, _BEFORE_LEAF, self._current))
             if MARK_BYTES in one.outcome and one.outcome[:1] in b'"[{'
@@ -148,7 +166,11 @@ class Directories:
         elif leaf not in self._ids:
             self.renew(leaf)
         self._leaves[self._ids[leaf]] = leaf
-        return f"{self.base}{MARK}{self._ids[leaf]}{len(self.base):03x}{_checksum(self.base)}"
+        return f"{self.base}{MARK}{self._ids[leaf]}{self._base_mark}"
+
+    @property
+    def _base_mark(self) -> str:
+        return f"{len(self.base):03x}{_checksum(self.base)}"
 
     def renew(self, leaf: str) -> None:
         """Choose a directory that no other execution has had."""
@@ -158,20 +180,42 @@ class Directories:
     def is_new(self, leaf: str) -> bool:
         return leaf in self._new
 
+    def move_of(self, leaf: str) -> Move | None:
+        """Return why the path differs from the one that was recorded last, if it does."""
+        if (earlier := self._recorded.get(leaf)) is None:
+            return None
+        if earlier.base not in ("", self._base_mark):
+            return Move.BASE
+        if earlier.identity == self._ids[leaf]:
+            return None
+        return Move.IN_USE if earlier.task_id == self._claim.task_id else Move.COPIED
+
+    @property
+    def has_moved(self) -> bool:
+        """True if the journal notes a change of a path."""
+        return bool(self._moves)
+
+    def note_move(self, move: Move) -> JournalWrite | None:
+        """Return the item that notes a change of a path, unless the journal has one like it."""
+        is_needed = self._is_stable and move not in self._moves
+        self._moves.add(move)
+        return JournalWrite(JournalState.STEP, move.key, b"null") if is_needed else None
+
     def record(self, leaf: str) -> JournalWrite | None:
         """Return the item that has later executions use the same directory, if they need one."""
-        earlier, self._recorded[leaf] = self._recorded.get(leaf), self._ids[leaf]
-        is_needed = self._is_stable and earlier != self._ids[leaf]
-        return self._item(leaf, self._ids[leaf]) if is_needed else None
+        place = _Place(self._claim.task_id, self._ids[leaf], self._base_mark)
+        earlier, self._recorded[leaf] = self._recorded.get(leaf), place
+        is_needed = self._is_stable and earlier != place
+        return self._item(leaf, place.identity, f" base {place.base}") if is_needed else None
 
     def request_move(self, leaf: str) -> JournalWrite:
         """Return the item that has the next execution `renew` a directory. If that one is parked
         because of the new path, later ones return to the old path."""
         return self._item(leaf, "")
 
-    def _item(self, leaf: str, identity: str) -> JournalWrite:
-        claim = self._claim
-        key = f"{_RECORD_KEY}{identity or leaf} {claim.fencing_token}{HINT_MARK}{OBSERVED_HINT}"
+    def _item(self, leaf: str, identity: str, base: str = "") -> JournalWrite:
+        claim, name = self._claim, (identity or leaf) + base
+        key = f"{_RECORD_KEY}{name} {claim.fencing_token}{HINT_MARK}{OBSERVED_HINT}"
         content = json.dumps([claim.task_id, leaf, identity]).encode()
         return JournalWrite(JournalState.STEP, key, content)
 

@@ -33,6 +33,7 @@ from coord.client import (
     RunDetails,
     Stale,
 )
+from coord.client.diagnosis.notable import findings_in
 from coord.client.runs.inputs import StepInputs
 from coord.common.terminal.text import duration, gist
 
@@ -151,6 +152,7 @@ def _print_details(cli: Remote, found: RunDetails) -> None:
             "submitted": moment(run.submitted_unix_ms),
             "finished": moment(run.finished_unix_ms),
             "took": duration(run.duration_ms),
+            "explanation": findings_in(found.steps),
         }
     )
     nodes = () if workflow is None else (*workflow.nodes, *workflow.handlers)

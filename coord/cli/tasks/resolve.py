@@ -12,6 +12,7 @@ from coord.cli.output import Column
 from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.client import Client, CoordError, RunChange, TaskFilter
+from coord.client.tasks.paid_steps import Payments, find_paid_steps, paid_json
 from coord.client.tasks.parked import (
     blocked_by,
     change_json,
@@ -92,15 +93,16 @@ async def resolve(
     async with cli.client() as client:
         with progress_bar("reading journals", None):
             changes, excluded = await _preview(client, task_ids or (), where, rerun)
+            paid = await find_paid_steps(client, changes) if rerun else None
     if not cli.out.is_json:
-        _show(cli, changes, excluded, rerun)
+        _show(cli, changes, excluded, rerun, paid)
     failed: dict[str, CoordError] = {}
     if changes and not dry_run:
         if not yes:
             verb = "Rerun" if rerun else "Keep the recorded outcomes of"
             bulk.confirm(cli, f"{verb} {counted(len(changes), 'task')}")
         failed = await _apply(cli, changes, rerun)
-    _report(cli, changes, excluded, failed, rerun=rerun, dry_run=dry_run)
+    _report(cli, changes, excluded, failed, paid, rerun=rerun, dry_run=dry_run)
 
 
 async def _preview(
@@ -124,9 +126,13 @@ async def _preview(
 
 
 def _show(
-    cli: Remote, changes: Sequence[RunChange], excluded: dict[str, CoordError], rerun: bool
+    cli: Remote,
+    changes: Sequence[RunChange],
+    excluded: dict[str, CoordError],
+    rerun: bool,
+    paid: Payments | None,
 ) -> None:
-    for line in preview_lines(changes, rerun=rerun):
+    for line in preview_lines(changes, rerun=rerun, paid=paid):
         cli.out.line(line)
     if excluded:
         first = next(iter(excluded.values()))
@@ -160,6 +166,7 @@ def _report(
     changes: Sequence[RunChange],
     excluded: dict[str, CoordError],
     failed: dict[str, CoordError],
+    paid: Payments | None,
     *,
     rerun: bool,
     dry_run: bool,
@@ -171,7 +178,7 @@ def _report(
                 "action": "rerun" if rerun else "keep",
                 "dry_run": dry_run,
                 "count": len(changes),
-                "tasks": [change_json(one) for one in changes],
+                "tasks": [change_json(one) | paid_json(one, paid) for one in changes],
                 "excluded": errors_json(excluded),
                 "changed": changed,
                 "failures": errors_json(failed),

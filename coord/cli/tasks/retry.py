@@ -17,6 +17,7 @@ from coord.client.diagnosis.failures import failed_parent_notice
 from coord.client.diagnosis.latest import LatestRetry, retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
 from coord.client.diagnosis.releases import pinned_notice
+from coord.client.tasks.paid_steps import find_paid_steps, paid_json
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
@@ -58,10 +59,8 @@ async def retry(
     a failed workflow, which resumes."""
     if dry_run and entry is None:
         raise CommandError("--dry-run requires --from", USAGE)
-    change = None if entry is None else await _preview(cli, task_id, entry)
-    details: dict[str, object] = (
-        {} if change is None else {"dry_run": dry_run, "change": change_json(change)}
-    )
+    change, shown = (None, None) if entry is None else await _preview(cli, task_id, entry)
+    details: dict[str, object] = {} if change is None else {"dry_run": dry_run, "change": shown}
     if dry_run:
         if cli.out.is_json:
             cli.out.json({"task_id": task_id, **details})
@@ -90,15 +89,17 @@ async def retry(
         note(notice)
 
 
-async def _preview(cli: Remote, task_id: str, entry: int) -> RunChange:
+async def _preview(cli: Remote, task_id: str, entry: int) -> tuple[RunChange, dict[str, object]]:
+    """Show the change, and return it with its form for programs."""
     async with cli.client() as client:
         change = await client.tasks.preview_retry(task_id, entry)
         lost_lock = await step_retry_notice(client, change, entry)
-    for line in preview_lines([change], rerun=True):
+        paid = await find_paid_steps(client, [change])
+    for line in preview_lines([change], rerun=True, paid=paid):
         (note if cli.out.is_json else cli.out.line)(line)
     if lost_lock:
         note(lost_lock)
-    return change
+    return change, change_json(change) | paid_json(change, paid)
 
 
 async def _send(

@@ -46,16 +46,17 @@ from coord.client import (
     CoordError,
     NotFoundError,
     Task,
+    TaskExplanation,
     TaskFilter,
     TaskState,
 )
 from coord.client.diagnosis.failures import has_failed
 from coord.client.diagnosis.locks import bulk_retry_notice
+from coord.client.diagnosis.notable import is_notable
 from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
-from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.listing import list_roots
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
@@ -111,12 +112,14 @@ async def get(
         return
     async with cli.client() as client, pointing_to_history(client, "task", task_id, allowed):
         task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
-        locks = await _awaited_locks(client, task) if allowed is None else []
+        why = await _explained(client, task) if allowed is None and not cli.out.is_json else None
         counts_lost = await counts_lost_leases(client, [task])
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})
     else:
-        cli.out.facts(task_facts(task, locks, counts_lost=counts_lost))
+        locks = [one.name for one in why.blocked_by if one.kind == "lock"] if why else []
+        notable = {"explanation": why.summary if why and is_notable(why) else ""}
+        cli.out.facts(task_facts(task, locks, counts_lost=counts_lost) | notable)
     show_age(allowed)
 
 
@@ -142,13 +145,11 @@ async def find(
         cli.out.line(task_id)
 
 
-async def _awaited_locks(client: Client, task: Task) -> list[str]:
-    """Return the names of the locks that a task waits for. This needs a leader."""
-    if any(one.startswith(LOCK_SIGNAL) for one in task.waits_for):
-        with suppress(NotFoundError):  # it was purged meanwhile
-            why = await client.tasks.explain(task.task_id)
-            return [one.name for one in why.blocked_by if one.kind == "lock"]
-    return []
+async def _explained(client: Client, task: Task) -> TaskExplanation | None:
+    """This needs a leader. Return None if the task was purged meanwhile."""
+    with suppress(NotFoundError):
+        return await client.tasks.explain(task.task_id)
+    return None
 
 
 @remote(app, "list")

@@ -19,6 +19,7 @@ from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL
 from coord.client.runs.entries import call_name
+from coord.client.tasks.paid_steps import paid_notice
 from coord.client.transport.errors import (
     CoordError,
     FailedPreconditionError,
@@ -69,6 +70,7 @@ class Failure(NamedTuple):
     acted_on: tuple[AnyRun, ...] = ()
     locked_out: tuple[Task, ...] = ()
     fix_commands: tuple[str, ...] = ()
+    paid: str = ""  # names the paid steps that `rerun` repeats
 
     @property
     def origin(self) -> AnyRun:
@@ -326,7 +328,8 @@ async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
             rerun = await client.tasks.preview_retry(task.task_id, outcome.number)
-            return failure._replace(outcome=outcome, rerun=rerun, retried=(task,))
+            paid = await paid_notice(client, rerun)
+            return failure._replace(outcome=outcome, rerun=rerun, retried=(task,), paid=paid)
     return failure
 
 

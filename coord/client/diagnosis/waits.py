@@ -34,10 +34,11 @@ class HeldUp(NamedTuple):
     def summary(self) -> str:
         """The task, what it waits for, and what ends the wait, in one line."""
         task = described(self.path[-1])
+        then = "continues" if self.why.state is TaskState.CLAIMED else "starts"
         for one in self.why.blocked_by:
             if one.kind == "budget":
                 return (
-                    f"{task} is waiting for the budget of limit {one.name}, and starts when"
+                    f"{task} is waiting for the budget of limit {one.name}, and {then} when"
                     f" {one.unblocks_when}"
                 )
         return f"{task}: {self.why.summary.partition(': ')[2].removesuffix('.')}"
@@ -76,6 +77,11 @@ async def find_held_descendant(client: Client, run: AnyRun) -> HeldUp | None:
         *_, kind, run_id, above = heapq.heappop(candidates)
         if (child := await read_run(client, kind, run_id)) is None or child.finished:
             continue
+        if isinstance(child, Task) and child.state is TaskState.CLAIMED:
+            with suppress(NotFoundError):
+                why = await client.tasks.explain(run_id)
+                if any(one.kind in ("budget", "pause") for one in why.blocked_by):
+                    return HeldUp((*above, child), why)
         if isinstance(child, Task) and (
             child.state is TaskState.READY or _has_own_pause(child, above)
         ):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import add, attrgetter
 from typing import Final, NamedTuple
@@ -187,6 +187,14 @@ def price_text(cost: Cost) -> str:
         return dollars(None) if unpriced else "unknown"
     kinds = (unpriced, "unpriced"), (cost.unknown_calls, "unknown")
     return dollars(cost.usd) + "".join(f" + {count:,} {kind}" for count, kind in kinds if count)
+
+
+def price_of(calls: Sequence[ModelCall]) -> str:
+    """Return the price of some calls; empty if there are none."""
+    prices = [call.usd for call in calls if call.usd is not None]
+    cost = Cost(len(calls), len(calls) - len(prices), nano_usd=round(sum(prices) * 10**9))
+    cost = cost._replace(unknown_calls=sum(call.unknown for call in calls))
+    return price_text(cost) if calls else ""
 
 
 def unknown_text(cost: Cost) -> str:

@@ -24,6 +24,7 @@ from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL, SKIPPED_DECI
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.client.tasks.paid_steps import Payments, paid_text, paid_total
 from coord.common.lost_locks import LOST_LOCK
 from coord.common.remedies import HANDLER_RAISES, REPEATABLE, UNREADABLE, keeping_helps
 
@@ -186,14 +187,20 @@ def alike(changes: Iterable[RunChange]) -> list[list[RunChange]]:
     return list(groups.values())
 
 
-def preview_lines(changes: Iterable[RunChange], *, rerun: bool) -> list[str]:
+def preview_lines(
+    changes: Iterable[RunChange], *, rerun: bool, paid: Payments | None = None
+) -> list[str]:
     """Return what a decision does to these runs, once for each group of alike changes."""
-    lines = []
-    for group in alike(changes):
+    lines, groups = [], alike(changes)
+    for group in groups:
         ids = ", ".join(one.task_id for one in group[:_SHOWN_IDS])
         more = f" and {len(group) - _SHOWN_IDS:,} more" if len(group) > _SHOWN_IDS else ""
         lines.append(f"{ids}{more}: {group[0].reason}")
         lines += [f"  {line}" for line in consequences(group[0], rerun=rerun)]
+        if paid is not None and (text := paid_text(group, paid)):
+            lines.append(f"  {text}")
+    if paid is not None and (text := paid_total(groups, paid)):
+        lines.append(text)
     return lines
 
 

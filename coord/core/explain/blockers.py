@@ -190,10 +190,10 @@ def _limits(
     tables: SchedulingTables = state.parts["scheduling"]
     keys = [gate.key.name for gate in gates_for(tables, task)]
     found = obstructions(tables, queue.name[0], demands, at, keys)
-    return [held_by_limit(one, _holders(state, queue, one, caller)) for one in found]
+    return [held_by_limit(one, holders_of(state, queue, one, caller)) for one in found]
 
 
-def _holders(state: State, queue: Queue, one: Obstructed, caller: Grants | None) -> list[str]:
+def holders_of(state: State, queue: Queue, one: Obstructed, caller: Grants | None) -> list[str]:
     """Some tasks that use a full limit, or a full key of it, as far as the caller may see them."""
     if one.obstacle.kind != LIMIT:
         return []

@@ -9,6 +9,7 @@ from coord.common.records import NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.boards.queries import awaited_key
 from coord.core.explain.blockers import sees
+from coord.core.explain.limit_waits import OpenTakes, limit_waits
 from coord.core.explain.locks import awaited_lock
 from coord.core.journal.approvals import approval_in
 from coord.core.mailboxes.state import mailbox_tables
@@ -35,10 +36,12 @@ class Awaited(NamedTuple):
     task_id: str = ""
 
 
-def awaited_by(state: State, task: Task, now_ms: int, caller: Grants | None) -> list[Awaited]:
+def awaited_by(
+    state: State, task: Task, now_ms: int, caller: Grants | None, takes: OpenTakes | None = None
+) -> list[Awaited]:
     """Return what a task waits for. A child is followed by what that waits for in turn."""
     chain: list[Awaited] = []
-    while len(chain) < _MAX_DEPTH and (found := _awaited(state, task, now_ms)) is not None:
+    while len(chain) < _MAX_DEPTH and (found := _awaited(state, task, now_ms, takes)) is not None:
         child = state.tasks.get(serial_of(found.task_id)) if found.task_id else None
         if child is None or not sees(caller, child.queue):
             return [*chain, found]
@@ -47,7 +50,7 @@ def awaited_by(state: State, task: Task, now_ms: int, caller: Grants | None) -> 
     return chain
 
 
-def _awaited(state: State, task: Task, now_ms: int) -> Awaited | None:
+def _awaited(state: State, task: Task, now_ms: int, takes: OpenTakes | None) -> Awaited | None:
     if task.finished:
         return None
     if paused_by(state.task_tables, task.serial):
@@ -57,8 +60,10 @@ def _awaited(state: State, task: Task, now_ms: int) -> Awaited | None:
     if task.state is TaskState.READY:
         return _before_claim(state, task, now_ms)
     if task.state is TaskState.CLAIMED:
-        refused = () if task.spending is None else task.spending.refused
-        return Awaited("budget", refused[0]) if refused else None
+        waits = limit_waits(state, task, now_ms, takes)
+        return (
+            Awaited("budget" if waits[0].is_budget else "limit", waits[0].name) if waits else None
+        )
     if task.state is TaskState.SCHEDULED:
         return Awaited("retry" if task.last_error or task.cause else "timer")
     return _held(state, task) if task.parked else _suspended(state, task)

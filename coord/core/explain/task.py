@@ -17,6 +17,8 @@ from coord.core.base.sentences import counted, duration_text
 from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
 from coord.core.explain.controls import cleanup_waits, cleanups_of, pause_of, retry_refusal
+from coord.core.explain.journal import journal_findings
+from coord.core.explain.limit_waits import OpenTakes, report_limit_waits
 from coord.core.explain.locks import LockReport, awaited_lock
 from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives_of
 from coord.core.explain.requests import awaited_agents
@@ -73,7 +75,9 @@ class Explanation(NamedTuple):
     child or a cleanup, and STOP_ERROR that such a wait was given up.
     PAUSED comes first if a task or its ancestor
     is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED.
-    CLEANED_UP or RETRY_REFUSED means that a retry is refused."""
+    CLEANED_UP or RETRY_REFUSED means that a retry is refused.
+    RUNNING is followed by AWAITS_LIMIT while a block or a model request waits for a limit.
+    For UNREAD_SIGNAL and WORKSPACE_MOVED, see `coord.core.explain.journal`."""
 
     state: TaskState
     summary: str
@@ -92,10 +96,14 @@ def explain_task(
     namespace: str = DEFAULT_NAMESPACE,
     caller: Grants | None = None,
     at_capacity: Callable[[list[int], int], dict[str, int]] | None = None,
+    *,
+    takes: OpenTakes | None = None,
+    reads_journal: bool = True,
 ) -> Explanation | Rejected:
     """Why the task is where it is, or TASK_NOT_FOUND. Other tasks are named only if the
     `caller` may see them. `at_capacity` counts the given workers that their load limits at the
-    given time, by cause."""
+    given time, by cause. A caller that explains many tasks turns off `reads_journal`, which may
+    have to decode one."""
     info = get_task(state, task_id, now_ms, namespace)
     task = state.tasks.get(serial_of(task_id))
     if isinstance(info, Rejected):
@@ -104,8 +112,7 @@ def explain_task(
         return task_not_found(task_id)
     queue = state.queues[task.queue]
     workers = workers_of(state, queue.name)
-    ahead, blockers = 0, []
-    watched: list[Blocker] = []
+    ahead, blockers, watched = 0, list[Blocker](), list[Blocker]()
     locks = LockReport(state, now_ms, caller, partial(_activity_of, state, now_ms, caller))
     signals = () if task.parked else info.waits_for
     if task.state is TaskState.SUSPENDED and not task.parked:
@@ -118,7 +125,8 @@ def explain_task(
     if task.finished:
         found = _finished(state.level, task)
     elif task.state is TaskState.CLAIMED:
-        found = [_running(state.level, task, info)]
+        found, blockers = report_limit_waits(state, task, now_ms, takes, caller)
+        found.insert(0, _running(state.level, task, info))
     elif task.state is TaskState.SUSPENDED:
         found = _parked(state, task, info) if task.parked else [_suspended(info, watched)]
         agents = awaited_agents(state, task, signals, caller)
@@ -140,7 +148,9 @@ def explain_task(
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += locks.stopping(task) + _stop_error(task)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task)
-    found += _release(state, task, workers)
+    found += _release(state, task, workers) + (
+        journal_findings(state, task) if reads_journal else []
+    )
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
     if PARKED in reasons and (advice := split_advice(parked_reason(task))[1]):
@@ -338,12 +348,10 @@ def _running(level: int, task: Task, info: TaskInfo) -> tuple[str, str]:
     who = info.worker or f"session {info.session_id}"
     used, remark = _attempts(level, task)
     attempt = f"{used} ({remark})" if remark else used
-    refused = " and ".join(map(ascii, () if task.spending is None else task.spending.refused))
-    waiting = refused and f". A model request is waiting for hard budget {refused}"
     return (
         "RUNNING",
         f"attempt {attempt} is running on {who}, and its lease expires in "
-        f"{duration_text(info.lease_remaining_ms)}{waiting}",
+        f"{duration_text(info.lease_remaining_ms)}",
     )
 
 

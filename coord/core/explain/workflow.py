@@ -3,12 +3,14 @@ approvals, dead tasks and exhausted budgets that need an operator."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from heapq import merge
 from itertools import islice
 from typing import Final
 
 from coord.common.advice import cited, command_line
+from coord.common.findings import unread_text
 from coord.common.records import NamedTuple
 from coord.common.remedies import RETRY_LATEST
 from coord.core.auth.grants import Grants
@@ -17,6 +19,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
 from coord.core.explain.blockers import ON_HOLD
+from coord.core.explain.limit_waits import OpenTakes, limit_waits
 from coord.core.explain.task import explain_task
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
@@ -90,6 +93,7 @@ def explain_workflow(
     now_ms: int = 0,
     namespace: str = DEFAULT_NAMESPACE,
     caller: Grants | None = None,
+    takes: OpenTakes | None = None,
 ) -> Explanation | Rejected:
     """Say of each node that has not ended, and is not running, what it waits for. The open ones
     come first. Tasks of others are named only if the `caller` may see them."""
@@ -98,7 +102,7 @@ def explain_workflow(
     if workflow is None:
         return workflow_not_found(workflow_id)
     found: list[NodeReason] = []
-    waiting = 0
+    waiting, why_task = 0, partial(_why_task, state, workflow, now_ms, caller, takes)
     for wanted in (NodeState.OPEN, NodeState.COMPENSATING, NodeState.BLOCKED):
         for place, spec in enumerate(tables.graph(workflow).nodes):
             node = tables.nodes.get((workflow.serial, place))
@@ -106,11 +110,11 @@ def explain_workflow(
                 continue
             waiting += 1
             if len(found) < _MAX_EXPLAINED:
-                said = _why(state, workflow, place, node or FlowNode(), now_ms, caller)
+                said = _why(state, workflow, place, node or FlowNode(), why_task)
                 if said is not None:
                     found.append(NodeReason(spec.name, wanted, *said))
     found += islice(_doubts(state, workflow), _MAX_EXPLAINED - len(found))
-    found += _why_handlers(state, workflow, now_ms, caller)
+    found += _why_handlers(state, workflow, why_task)
     in_all = tables.graph(workflow).count
     return Explanation(_summary(state, workflow, in_all, waiting), tuple(found))
 
@@ -139,6 +143,9 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; {ON_HOLD[1]}"
     if workflow.state not in TERMINAL and waits_for_values(flow_tables(state), workflow):
         text += "; it is waiting for the leader to read values on disk"
+    unread = workflow.mailbox.unread if workflow.mailbox and workflow.state in TERMINAL else {}
+    if said := unread_text({one: len(numbers) for one, numbers in unread.items()}):
+        text += f"; {said}"
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
     pin = state.task_tables.releases.workflows.get(workflow.serial)
@@ -171,10 +178,11 @@ def _advice(state: State, workflow: Workflow) -> str:
 
 
 _Said = tuple[str, tuple[str, ...]]
+_WhyTask = Callable[[list[int], TaskSpec], _Said | None]
 
 
 def _why(
-    state: State, workflow: Workflow, place: int, node: FlowNode, now_ms: int, caller: Grants | None
+    state: State, workflow: Workflow, place: int, node: FlowNode, why_task: _WhyTask
 ) -> _Said | None:
     """Return why a node does not get on, and the nodes that it waits for; None if it runs."""
     if workflow.state in TERMINAL and node.state is not NodeState.COMPENSATING:
@@ -186,7 +194,7 @@ def _why(
         undo = graph.nodes[place].compensate
         if undo is None:
             return _why_child_undone(state, workflow, place), ()
-        return _why_task(state, workflow, _latest_of(state, workflow, place), undo, now_ms, caller)
+        return why_task(_latest_of(state, workflow, place), undo)
     if node.asks:
         return _why_asking(state, workflow, graph.nodes[place].name, node), ()
     does = graph.nodes[place].does
@@ -210,7 +218,7 @@ def _why(
     if isinstance(does, Child):
         return _why_child(state, workflow, node), ()
     serials = [node.task] if node.tasks is None else node.tasks[-_MAX_EXPLAINED:]
-    return _why_task(state, workflow, serials, does, now_ms, caller)
+    return why_task(serials, does)
 
 
 def _latest_of(state: State, workflow: Workflow, place: int) -> list[int]:
@@ -227,9 +235,7 @@ def _why_child_undone(state: State, workflow: Workflow, place: int) -> str:
     return f"it is waiting for workflow {child.name[1]!a} to be compensated"
 
 
-def _why_handlers(
-    state: State, workflow: Workflow, now_ms: int, caller: Grants | None
-) -> list[NodeReason]:
+def _why_handlers(state: State, workflow: Workflow, why_task: _WhyTask) -> list[NodeReason]:
     """Explain the handlers that wait or have failed."""
     tables, found = flow_tables(state), []
     for at, run in enumerate(workflow.handlers):
@@ -242,7 +248,7 @@ def _why_handlers(
             )
         elif run.state == NodeState.OPEN:
             spec = handler_spec(tables, workflow, run)
-            said = _why_task(state, workflow, [run.task], spec, now_ms, caller)
+            said = why_task([run.task], spec)
         elif run.state != NodeState.DONE:
             why = whole_reason(state, tables, workflow, run.why)
             how = f"; retry it with {command_line('coord task retry', task_id_of(run.task))}"
@@ -317,20 +323,25 @@ def _why_not_yet(workflow: Workflow, otherwise: str) -> str:
 def _why_task(
     state: State,
     workflow: Workflow,
-    serials: list[int],
-    does: TaskSpec,
     now_ms: int,
     caller: Grants | None,
+    takes: OpenTakes | None,
+    serials: list[int],
+    does: TaskSpec,
 ) -> _Said | None:
-    """Explain one of the tasks of a node, if none of them runs."""
+    """Explain one of the tasks of a node, if none of them runs without waiting for a limit."""
     tasks = [task for serial in serials if (task := state.tasks.get(serial)) is not None]
     waiting = [task for task in tasks if not task.finished]
     if not waiting:
         said = f"its next task for queue {does.queue!a} is about to be created"
         return (_why_not_yet(workflow, said), ())
-    if any(task.state is TaskState.CLAIMED for task in waiting):
+    running = [task for task in waiting if task.state is TaskState.CLAIMED]
+    if not all(limit_waits(state, task, now_ms, takes) for task in running):
         return None
-    found = explain_task(state, waiting[0].task_id, now_ms, workflow.name[0], caller)
+    task_id, namespace = (running or waiting)[0].task_id, workflow.name[0]
+    found = explain_task(
+        state, task_id, now_ms, namespace, caller, takes=takes, reads_journal=False
+    )
     return None if isinstance(found, Rejected) else (found.summary, ())
 
 

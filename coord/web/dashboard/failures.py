@@ -14,7 +14,14 @@ from coord.client.diagnosis.runs import AnyRun, id_of, kind_of, name_of
 from coord.client.runs.entries import call_name
 from coord.client.tasks.recovery.retrying import has_commitments
 from coord.web.dashboard import formats
-from coord.web.dashboard.links import LATEST_LABEL, Link, Remedy, retry_latest_remedy, retry_remedy
+from coord.web.dashboard.links import (
+    LATEST_LABEL,
+    Link,
+    Remedy,
+    retry_latest_remedy,
+    retry_remedy,
+    sentence,
+)
 from coord.web.dashboard.visit import Visit
 
 _LATEST_COMMAND: Final = re.compile(r"coord task retry (t\d+)(?: --from (\d+))? --latest")
@@ -65,6 +72,7 @@ def failure_links(visit: Visit, failure: Failure, first: Link | None = None) -> 
         if failure.rerun is not None and not _needs_review(failure):
             steps = [f"{call_name(one)} (entry {one.number})" for one in failure.rerun.discards]
             text += f" A retry from here discards and repeats {', '.join(steps)}."
+            text += failure.paid and f" {sentence(failure.paid)}"
         links.append(_step_link(visit, failure, failure.outcome, text))
     if failure.warning:
         links[-1] = replace(links[-1], text=f"{links[-1].text} {failure.warning}.")

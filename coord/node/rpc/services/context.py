@@ -55,6 +55,7 @@ from coord.node.runtime.errors import CallError
 from coord.node.runtime.key_watches.hub import WatchHub
 from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.level_keeper import LevelKeeper
+from coord.node.runtime.open_takes import OpenTakes
 from coord.node.runtime.output.task_output import TaskOutput
 from coord.node.runtime.proposer import Proposer
 from coord.node.runtime.repeats import Repeats, replaced
@@ -126,6 +127,7 @@ class Backend:
     reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
     worker_loads: WorkerLoads = field(default_factory=WorkerLoads)
+    open_takes: OpenTakes = field(default_factory=OpenTakes)
     logins: Logins = field(default_factory=Logins)
     _compression: CompressionCheck = field(default_factory=CompressionCheck)
     _repeats: Repeats = field(default_factory=Repeats)

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
+from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
 from coord.client.tasks.parked import (
     alike,
     blocked_by,
@@ -44,11 +45,14 @@ async def review(visit: Visit) -> dict[str, object]:
     else:
         task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
+    groups, paid = alike(changes), await find_paid_steps(visit.client, changes)
     return {
         "groups": [
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
-            for group in alike(changes)
+            for group in groups
         ],
+        "paid": [paid_text(group, paid) for group in groups],
+        "paid_total": paid_total(groups, paid),
         "decisions": [
             how
             for how in ("keep", "rerun")

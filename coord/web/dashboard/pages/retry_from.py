@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import step_retry_notice
+from coord.client.tasks.paid_steps import paid_notice
 from coord.client.tasks.parked import consequences
 from coord.web.dashboard.links import is_pinned
 from coord.web.dashboard.section import Section
@@ -24,6 +25,7 @@ async def review(visit: Visit) -> dict[str, object]:
         "change": change,
         "entry": number,
         "lines": lines,
+        "paid": await paid_notice(visit.client, change),
         "warning": warning,
     }
 

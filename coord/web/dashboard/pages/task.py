@@ -25,6 +25,7 @@ from coord.client.diagnosis.failures import (
 )
 from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice
+from coord.client.diagnosis.notable import findings_in, is_notable
 from coord.client.diagnosis.releases import pinned_notice
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.mailboxes.types import MAILBOX_LABEL
@@ -33,7 +34,7 @@ from coord.common.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.failures import latest_remedy, recovery
-from coord.web.dashboard.links import Remedy, is_pinned, retry_latest_remedy
+from coord.web.dashboard.links import Remedy, is_pinned, retry_latest_remedy, sentence
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
@@ -62,14 +63,11 @@ async def task_page(visit: Visit) -> dict[str, object]:
     waits = live is not None and live.state not in {TaskState.COMPLETED, TaskState.CANCELLED}
     cleanups = [one for one in live.relatives.children if one.cleanup] if live else []
     reasons: set[str] = set()
-    if (
-        live
-        and live.finished
-        and (live.state is not TaskState.COMPLETED or live.relatives.children)
-    ):
+    if live and live.finished:
         why = await optional(visit.client.tasks.explain(task.id))
         reasons = set(why.reasons if why else ())
         waits |= bool(reasons & {"STOPPING", "CLEANUP_PENDING", "CLEANUP_FAILED", "LOCK_TAKEN"})
+        waits |= why is not None and is_notable(why)
     is_cleaning = task.state != "dead" and not all(one.finished for one in cleanups)
     return {
         "title": task.type or f"Task {task.id}",
@@ -77,6 +75,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "story": story,
         "mailbox": task.labels.get(MAILBOX_LABEL, ""),
         "chain": await explain.task_chain(visit, live, failure) if live and waits else [],
+        "findings": _findings(task),
         "cleanups": cleanups,
         "cancel_cleans_up": task.state == "dead" and "CLEANUP_PENDING" in reasons,
         "end_ms": end_ms,
@@ -88,6 +87,12 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "signal": explain.signal_remedy("task", task.id),
         "refresh_ms": 2_000 if story.is_running or is_cleaning else _finished_refresh_ms(task),
     }
+
+
+def _findings(task: TaskRecord) -> str:
+    """The chain has these for a live task, and an earlier turn has passed its signals on."""
+    said = "" if task.live or task.turn else findings_in(task.first_entries or ())
+    return said and sentence(said)
 
 
 def _latest_remedy(visit: Visit, live: Task | None, failure: Failure | None) -> Remedy | None:

@@ -13,6 +13,7 @@ from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, Work
 from coord.web.dashboard import explain, formats, graph, timeline
 from coord.web.dashboard.links import Link
 from coord.web.dashboard.pages.boards import entries as board_entries
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import if_recorded
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
@@ -54,6 +55,9 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
     is_live = recorded is None
     chain, idle = await _explained(visit, workflow, selected) if is_live else ([], set())
     page: dict[str, object] = {}
+    if is_live and workflow.finished and not chain:  # it may have left signals unread
+        why = await optional(visit.client.workflows.explain(workflow.workflow_id))
+        page["summary"] = why and why.summary
     if tab == "timeline":
         events = await _events(visit, workflow, recorded, 0, _TIMELINE_EVENTS)
         end_ms = max(end_ms, events[-1].unix_ms if events and not workflow.finished else 0)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from coord.client import Client, CoordError, UnauthenticatedError
-from coord.client.history.costs import Cost, CostReport, ModelCall, caveats, dollars, price_text
+from coord.client.history.costs import CostReport, ModelCall, caveats, dollars, price_of, price_text
 from coord.web.dashboard import formats
 from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
 from coord.web.dashboard.story.tree import Branch
@@ -68,14 +67,6 @@ async def add_calls(client: Client, root: Branch) -> Total:
     if calls is None and total.report is not None:
         return total._replace(note=f"{total.note} · costs of steps unavailable")
     return total
-
-
-def price_of(calls: Sequence[ModelCall]) -> str:
-    """Return the price of some calls; empty if there are none."""
-    prices = [call.usd for call in calls if call.usd is not None]
-    cost = Cost(len(calls), len(calls) - len(prices), nano_usd=round(sum(prices) * 10**9))
-    cost = cost._replace(unknown_calls=sum(call.unknown for call in calls))
-    return price_text(cost) if calls else ""
 
 
 def price_of_run(run: Branch, report: CostReport | None) -> str:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from coord.client.diagnosis.failures import Failure
 from coord.client.diagnosis.runs import id_of
 from coord.client.files.commits import is_commit
-from coord.client.history.costs import CostReport, price_text
+from coord.client.history.costs import CostReport, price_of, price_text
 from coord.web.dashboard import formats
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.story import spending
@@ -193,7 +193,7 @@ class _Layout:
             " · ".join(filter(None, notes)) or "internal" * step.is_internal,
             _tone_of_note(step),
             [step.span],
-            spending.price_of(step.calls),
+            price_of(step.calls),
             selects=True,
             is_selected=self.chosen is not None and self.chosen.step is step,
             detail=step.mailbox or step.detail,

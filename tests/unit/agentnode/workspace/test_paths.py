@@ -9,10 +9,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
 from agentnode import Context
+from agentnode.replay.journal.lease_paths import Directories
 from agentnode.workspace import open_files
 from agentnode.workspace.disk import LeaseDirectory
+from coord.common.findings import Move
 from coord.testing import crash_everywhere
 from tests.support.workspaces import Fleet, append, contents, shell, world
 
@@ -30,11 +33,20 @@ async def two_visits(ctx, name=None):
         await ctx.step(visit, root)
 
 
+async def moves(fleet, run):
+    """Return the causes that `explain` gives for changes of the path."""
+    why = await fleet.tasks.explain(run.task_id)
+    found = [one for one in Move if one.explanation in why.summary]
+    assert ("WORKSPACE_MOVED" in why.reasons) == bool(found)
+    return found
+
+
 async def test_only_runs_of_one_named_workspace_share_a_path(fleet):
     task = fleet.task(two_visits)
     for name in ("chat", None, "chat", "other", None):
         await fleet.signal(handle := await fleet.start(task, name))
         await fleet.result(handle)
+        assert await moves(fleet, handle) == []
     assert [world.ran.index(one) for one in world.ran] == [0, 0, 2, 2, 0, 0, 6, 6, 8, 8]
 
 
@@ -60,8 +72,8 @@ async def test_no_crash_changes_the_path(disk, body, name):
     async def scenario(cluster):
         world.ran.clear()
         fleet = Fleet(cluster, strict=True)
-        assert await fleet.result(await fleet.start(body, name))
-        assert len(set(world.ran)) == 1
+        assert await fleet.result(handle := await fleet.start(body, name))
+        assert (len(set(world.ran)), await moves(fleet, handle)) == (1, [])
 
     assert await crash_everywhere(scenario) >= 6
 
@@ -72,6 +84,44 @@ async def test_a_fork_has_its_own_path(fleet):
     await fleet.tasks.signal(fork.task_id, "go")
     await fleet.run()
     assert len(set(world.ran)) == 2
+    assert (await moves(fleet, handle), await moves(fleet, fork)) == ([], [Move.COPIED])
+
+
+@pytest.mark.parametrize("name", [None, "chat"])
+async def test_each_change_of_the_base_is_logged_and_explained(fleet, disk, monkeypatch, name):
+    async def body(ctx):
+        async with ctx.workspace(name) as root:
+            for _ in range(4):
+                await ctx.step(visit, root)
+                await ctx.wait("go")
+
+    handle, warned = await fleet.start(body), []
+    for base in (disk / "other", disk / "other", disk, disk):
+        monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(base))
+        await fleet.run(600)  # a worker limits the rate of each warning
+        with capture_logs() as logs:
+            await fleet.signal(handle)
+        warned.append(sum(world.ran[-1] in one["event"] for one in logs))
+    await fleet.result(handle)
+    assert (warned, await moves(fleet, handle)) == ([1, 0, 1, 0], [Move.BASE])
+
+
+async def test_a_named_workspace_reports_the_path_of_an_earlier_run(fleet, disk, monkeypatch):
+    task, found = fleet.task(in_coroutine), []
+    for base in (disk, disk / "other", disk / "other"):
+        monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(base))
+        found.append(await moves(fleet, await fleet.start(task, "chat")))
+    assert found == [[], [Move.COPIED], []]
+
+
+async def test_a_record_without_its_base_is_no_change(fleet, monkeypatch):
+    with monkeypatch.context() as patch:  # as release 0.8.0 writes it
+        item = Directories._item
+        patch.setattr(Directories, "_item", lambda *given: item(*given[:3]))
+        handle = await fleet.start(two_visits)
+    await fleet.signal(handle)
+    await fleet.result(handle)
+    assert await moves(fleet, handle) == []
 
 
 async def test_output_that_is_cut_inside_the_path_replays(fleet):
@@ -136,6 +186,7 @@ async def test_a_run_moves_away_from_a_predecessor_and_stays_there(cluster, disk
     await fleet.signal(handle)
     await fleet.result(handle)
     assert [world.ran.index(one) for one in world.ran] == [0, 1, 1, 1]
+    assert await moves(fleet, handle) == [Move.IN_USE]
 
 
 @pytest.mark.slow

@@ -43,13 +43,15 @@ class TakingLimits:
             answer = accepted(await backend.submit(KIND, call, command, request_id))
             return backend.respond(call, KIND, command, answer)
         until = backend.wait_until(call, wait_ms)
-        with backend.parked(call):
+        with backend.parked(call), backend.open_takes.during(command):
             async with backend.until_repeated(call, request_id) as is_repeat:
                 reply = None
                 if is_repeat:
                     reply = accepted(await backend.submit(KIND, call, command, request_id))
                 if not (isinstance(reply, LimitTaken) and reply.taken):
                     reply = await self._take(call, command, request_id, until)
+        if wait_ms and not reply.taken:
+            backend.open_takes.expect_repeat(command)
         return backend.respond(call, KIND, command, reply)
 
     async def _take(

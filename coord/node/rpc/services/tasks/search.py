@@ -76,7 +76,7 @@ async def search_tasks(
         info = info_of(state, task := state.tasks[serial], now_ms)
         shown = task_info(info._replace(result=b""), reader, omit_payload=True)
         if search.summarize:
-            for one in awaited_by(state, task, now_ms, caller):
+            for one in awaited_by(state, task, now_ms, caller, backend.open_takes.of):
                 shown.awaited.add(kind=one.kind, name=one.name, task_id=one.task_id)
             if info.payload_dropped:
                 recorded[serial] = task.mod_revision

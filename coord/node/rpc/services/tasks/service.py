@@ -226,9 +226,11 @@ class TaskService:
         request = call.parse(pb.ExplainTaskRequest)
         state = await self._backend.read(call)
         now_ms, caller = self._backend.clock.now_ms(), self._backend.rules.caller(call)
-        causes = self._backend.worker_loads.causes
+        causes, takes = self._backend.worker_loads.causes, self._backend.open_takes.of
         found = checked(
-            explain_task(state, request.task_id, now_ms, call.namespace, caller, causes)
+            explain_task(
+                state, request.task_id, now_ms, call.namespace, caller, causes, takes=takes
+            )
         )
         shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by)}
         del shown["relatives"]

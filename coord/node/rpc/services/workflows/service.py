@@ -276,8 +276,8 @@ class WorkflowService:
         request = call.parse(pb.ExplainWorkflowRequest)
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         now_ms, namespace = self._backend.clock.now_ms(), call.namespace
-        caller = self._backend.rules.caller(call)
-        found = checked(explain_workflow(state, request.id, now_ms, namespace, caller))
+        caller, takes = self._backend.rules.caller(call), self._backend.open_takes.of
+        found = checked(explain_workflow(state, request.id, now_ms, namespace, caller, takes))
         shown: Any = int(checked(views.get_workflow(state, request.id, namespace)).state)
         nodes = [reason_message(one) for one in found.nodes]
         return self._backend.show(
