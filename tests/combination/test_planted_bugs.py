@@ -68,6 +68,11 @@ BUGS = {
         "coord.core.tasks.attempts.hard_budgets.obstacle_to_request",
         returns(None),
     ),
+    "a_completed_task_has_no_unread_signal": (
+        "submit+approval+crash",
+        "coord.core.explain.journal._unread",
+        lambda original, tables, task, journal: dict.fromkeys(journal.approvals or (), 1),
+    ),
     "a_transaction_commits_once": (
         "submit+transaction+crash",
         "coord.integrations.sql.transactions._Transaction._call",

@@ -54,6 +54,7 @@ class FakeClient:
             "limits.keys": [],
             "queues.task_types": [],
             "sessions.list": [],
+            "tasks.explain": NotFoundError("no such task", "TASK_NOT_FOUND"),
             "workers.list": [],  # no worker has declared an offer
         }
         self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []

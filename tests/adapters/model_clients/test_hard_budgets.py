@@ -179,6 +179,9 @@ async def test_a_request_that_cannot_start_over_waits_in_place_and_lends_its_slo
         runs = [await work.submit(), await other.submit()]
         assert await states(cluster, runs) == {TaskState.CLAIMED: 1, TaskState.COMPLETED: 1}
         assert provider.bills.total() == PRICE
+        why = await cluster.client.tasks.explain(runs[0].task_id)
+        assert "a model request is waiting for hard budget 'tokens': limit" in why.summary
+        assert [(one.kind, one.name) for one in why.blocked_by] == [("budget", "tokens")]
         await limits.set("tokens", budget=LimitBudget(10 * PRICE, hard=True))
         await runs[0].result()
         assert (await limits.get("tokens")).spent == provider.bills.total() == 3 * PRICE
