@@ -20,7 +20,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.approvals import approvals, approve, reject, warn_if_approval
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
-from coord.cli.tasks.priority import SignedCommand, set_priority
+from coord.cli.tasks.priority import set_priority
 from coord.cli.tasks.recorded.export import export
 from coord.cli.tasks.recorded.files import files
 from coord.cli.tasks.recorded.journal import journal
@@ -29,8 +29,11 @@ from coord.cli.tasks.retry import retry
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.task_types import types
 from coord.cli.tasks.views import (
+    ROOT_ROW,
     ROW,
     STATES,
+    awaited_cells,
+    awaited_json,
     explanation_facts,
     explanation_json,
     task_facts,
@@ -38,7 +41,7 @@ from coord.cli.tasks.views import (
     task_row,
 )
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
-from coord.cli.values import json_argument, payload_argument
+from coord.cli.values import json_argument, payload_argument, reason_option
 from coord.client import (
     BulkAction,
     BulkPlan,
@@ -57,7 +60,7 @@ from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
-from coord.client.tasks.listing import list_roots
+from coord.client.tasks.listing import awaited_by_roots, list_roots
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -166,7 +169,11 @@ async def list_tasks(
     after: Annotated[str, typer.Option(metavar="TASK", help="Show only tasks after this id.")] = "",
     roots: Annotated[
         bool,
-        typer.Option("--roots", help="Show only outermost tasks: no children or workflow nodes."),
+        typer.Option(
+            "--roots",
+            help="Show only outermost tasks, without children or workflow nodes, and what each "
+            "waits for.",
+        ),
     ] = False,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
@@ -190,14 +197,23 @@ async def list_tasks(
             stale=allowed,
         )
         counts_lost = await counts_lost_leases(client, tasks)
+        before = tasks[limit].task_id if len(tasks) > limit else ""
+        awaited = (
+            await awaited_by_roots(client, tasks[:limit], queue=queue, before=before, stale=allowed)
+            if roots
+            else None
+        )
     tasks = cli.cut(tasks, limit, lambda last: ("--after", last.task_id))
     if cli.out.is_json:
-        cli.out.json(
-            {"tasks": [task_json(task) for task in tasks], **cli.more_json, **age_json(allowed)}
-        )
+        shown = [{**task_json(task), **awaited_json(task, awaited)} for task in tasks]
+        cli.out.json({"tasks": shown, **cli.more_json, **age_json(allowed)})
     else:
         nothing = "no matching tasks" if queue or states or after or roots else "no tasks"
-        cli.out.table(ROW, [task_row(task, counts_lost=counts_lost) for task in tasks], nothing)
+        rows = [
+            (*task_row(task, counts_lost=counts_lost), *awaited_cells(task, awaited))
+            for task in tasks
+        ]
+        cli.out.table(ROOT_ROW if roots else ROW, rows, nothing)
     show_age(allowed)
 
 
@@ -205,9 +221,7 @@ async def list_tasks(
 async def cancel(
     cli: Remote,
     task_id: TaskId,
-    reason: Annotated[
-        str, typer.Option(metavar="TEXT", help="Reason to record with the task.")
-    ] = "",
+    reason: Annotated[str, reason_option("Reason to record with the task.")] = "",
 ) -> None:
     """Cancel an unfinished task, or a dead one that has pending cleanups."""
     async with cli.client() as client:
@@ -231,7 +245,7 @@ async def resume(cli: Remote, task_id: TaskId) -> None:
     report_state(cli, task_id, str(state))
 
 
-remote(app, "priority", SignedCommand)(set_priority)
+remote(app, "priority")(set_priority)
 remote(app, "approvals")(approvals)
 remote(app, "approve")(approve)
 remote(app, "reject")(reject)
