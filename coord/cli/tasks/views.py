@@ -9,12 +9,12 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
-from coord.client.journal_types import CHANGED_REASON, LOCK_SIGNAL
+from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.awaited import wait_text
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.advice import cited
-from coord.common.remedies import remedy_for
+from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 from coord.pb.task_pb2 import Awaited
 
@@ -75,6 +75,8 @@ def task_json(task: Task) -> dict[str, Any]:
         **({"parked": task.parked} if task.parked else {}),
         **({"release": task.release} if task.release else {}),
         **({"paused_by": task.paused_by} if task.paused_by else {}),
+        **({"return_cause": task.return_cause} if task.return_cause else {}),
+        **({"error_cause": task.error_cause} if task.error_cause else {}),
         **({"stop_error": task.stop_error} if task.stop_error else {}),
     }
 
@@ -107,8 +109,8 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
 
 
 def _advice(task: Task) -> str:
-    if task.parked.startswith(CHANGED_REASON):
-        return remedy_for(task.task_id, task.parked.removeprefix(CHANGED_REASON))
+    if task.return_cause in OF_REPLAY:
+        return remedy_for(task.task_id, task.return_cause)
     is_stopped = task.parked or task.state is TaskState.DEAD
     explain = cited("coord task explain", task.task_id)
     return f"{explain} shows how to recover it" if is_stopped else ""

@@ -29,7 +29,7 @@ _LOCK_REFUSED: Final = re.compile(r"lock (\d+) refused")
 _NOTES: Final = {
     "failed": ("failed", "bad"),
     "cancelled": ("cancelled", "idle"),
-    "parked": ("replay differs", "bad"),
+    "parked": ("parked", "bad"),
     "resolved": ("by an operator", "wait"),
     "discarded": ("discarded", "idle"),
     "fetch": ("", "ok"),
@@ -61,6 +61,7 @@ class Step:
     answer: int = 0  # the number of the entry with an approval's decision
     calls: Sequence[ModelCall] = ()
     has_changed_files: bool = False
+    needs_approval: bool = False
     detail: str = ""  # the line of a command
 
     @property
