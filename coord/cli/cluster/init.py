@@ -66,6 +66,15 @@ def init(
             "it with --renew or --new-authority.",
         ),
     ] = False,
+    extra_hosts: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST,...",
+            help="Further names or IP addresses for every node's certificate, such as those of a "
+            "load balancer. Only clients other than coord's own need them. To replace them in an "
+            "existing cluster, combine it with --renew.",
+        ),
+    ] = None,
     add: Annotated[
         str | None,
         typer.Option(metavar="ID=HOST[:PORT]", help="Create the files for an additional node."),
@@ -106,6 +115,8 @@ def init(
         raise CommandError("--keep-old requires --new-authority", USAGE)
     if drop_legacy_usage and not renew:
         raise CommandError("--drop-legacy-usage requires --renew", USAGE)
+    if extra_hosts and changes and not renew:
+        raise CommandError("to change an existing cluster, --extra-hosts requires --renew", USAGE)
     fresh = (nodes, cluster_id, client_certificates or None, (offline_authority and add) or None)
     if changes and any(value is not None for value in fresh):
         raise CommandError(
@@ -118,11 +129,15 @@ def init(
     if add is not None:
         setup.add(add)
     elif renew:
-        setup.renew(drop_legacy_usage=drop_legacy_usage, offline=offline_authority)
+        setup.renew(
+            drop_legacy_usage=drop_legacy_usage,
+            offline=offline_authority,
+            extra_hosts=extra_hosts or "",
+        )
     elif new_authority:
         setup.replace_authority(KEEP if keep_old is None else keep_old, offline=offline_authority)
     else:
-        setup.begin(nodes, cluster_id, client_certificates, offline_authority)
+        setup.begin(nodes, cluster_id, client_certificates, offline_authority, extra_hosts or "")
 
 
 @certificates.command("create", cls=PlainCommand)

@@ -15,7 +15,14 @@ from coord.cli.amounts import period_ms
 from coord.cli.exits import CommandError
 from coord.cli.output import Output
 from coord.node.provision.cluster import ClusterFiles, create, open_files
-from coord.node.provision.layout import ClusterPlan, NodePlan, ProvisionError, node_in, nodes_in
+from coord.node.provision.layout import (
+    ClusterPlan,
+    NodePlan,
+    ProvisionError,
+    hosts_in,
+    node_in,
+    nodes_in,
+)
 from coord.node.provision.recovery import recover_admin
 from coord.security.authority import CERTIFICATE_DAYS
 
@@ -34,6 +41,7 @@ class Setup:
         cluster_id: str | None,
         client_certificates: bool,
         offline_authority: bool,
+        extra_hosts: str = "",
     ) -> None:
         """Make the files. If the same cluster is set up there already, only say again how it is
         started."""
@@ -43,14 +51,20 @@ class Setup:
                 nodes_in(nodes or "3"),
                 client_certificates,
                 offline_authority,
+                hosts_in(extra_hosts),
             )
             there = open_files(self._directory, self._days)
             if there is None:
                 files = create(self._directory, plan, self._days)
                 self._show(files, _how_to_begin(files, "is set up in"))
                 return
+        if extra_hosts and there.plan.extra_hosts != plan.extra_hosts:
+            raise CommandError(
+                f"{self._directory} already contains a cluster, and was not overwritten; to change "
+                "its extra hosts, pass only --dir, --renew and --extra-hosts"
+            )
         asked = bool(nodes or cluster_id or client_certificates or offline_authority)
-        if asked and there.plan != plan:
+        if asked and there.plan != replace(plan, extra_hosts=there.plan.extra_hosts):
             names = ", ".join(f"{node.node_id}={node.client_address}" for node in there.plan.nodes)
             raise CommandError(
                 f"{self._directory} already contains cluster {there.plan.cluster_id} with nodes "
@@ -65,10 +79,14 @@ class Setup:
             files = _existing(self._directory, self._days).add(node)
         self._show(files, _how_to_add(files, node))
 
-    def renew(self, *, drop_legacy_usage: bool = False, offline: bool = False) -> None:
+    def renew(
+        self, *, drop_legacy_usage: bool = False, offline: bool = False, extra_hosts: str = ""
+    ) -> None:
         """Replace all certificates."""
         with _explained():
             files = _existing(self._directory, self._days)
+            if extra_hosts:
+                files = files.with_extra_hosts(hosts_in(extra_hosts))
             if drop_legacy_usage:
                 files = replace(files, legacy=False)
             if offline:

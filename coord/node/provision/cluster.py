@@ -116,6 +116,12 @@ class ClusterFiles:
             (self.certificates_of(node.node_id) / KEY).unlink(missing_ok=True)
         return offline
 
+    def with_extra_hosts(self, hosts: tuple[str, ...]) -> ClusterFiles:
+        """Replace the extra hosts of the node certificates that are issued from now on."""
+        changed = replace(self, plan=replace(self.plan, extra_hosts=hosts))
+        changed._write_record()
+        return changed
+
     def certify_user(self, name: str) -> Path:
         """Make a file with a certificate for a user, and return its path."""
         if not _USER.fullmatch(name):
@@ -182,7 +188,8 @@ class ClusterFiles:
         folder = self.certificates_of(node.node_id)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         identity = Identity(self.plan.cluster_id, Holder.NODE, node.node_id)
-        signed = trust.issue(identity, (node.host,), self.days, legacy=self.legacy)
+        hosts = (node.host, *self.plan.extra_hosts)
+        signed = trust.issue(identity, hosts, self.days, legacy=self.legacy)
         replace_file(folder / ROOTS, trust.roots, PUBLIC)
         replace_file(folder / PRIVATE_KEY, signed.key)
         replace_file(folder / CERTIFICATE, signed.certificate, PUBLIC)

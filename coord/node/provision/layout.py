@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
@@ -16,6 +17,7 @@ PEER_OFFSET: Final = 100
 LOCAL_HOST: Final = "127.0.0.1"
 _FORMAT: Final = 1
 _ANY_HOST: Final = ("0.0.0.0", "[::]", "::")
+_DNS_NAME: Final = re.compile(r"(\*\.)?[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*")
 
 
 class ProvisionError(Exception):
@@ -68,12 +70,14 @@ class NodePlan:
 
 @dataclass(frozen=True, slots=True)
 class ClusterPlan:
-    """A cluster. `offline_authority`: the nodes do not get the key of the authority."""
+    """A cluster. `offline_authority`: the nodes do not get the key of the authority.
+    `extra_hosts`: further names and addresses for which every node's certificate is valid."""
 
     cluster_id: str
     nodes: tuple[NodePlan, ...]
     client_certificates: bool = False
     offline_authority: bool = False
+    extra_hosts: tuple[str, ...] = ()
 
     def with_node(self, node: NodePlan) -> ClusterPlan:
         """Return the plan with one more node."""
@@ -88,7 +92,10 @@ class ClusterPlan:
 
     def as_json(self) -> str:
         """Return the record of the plan."""
-        return json.dumps({"format": _FORMAT, **asdict(self)}, indent=2) + "\n"
+        values = {"format": _FORMAT, **asdict(self)}
+        if not self.extra_hosts:
+            del values["extra_hosts"]  # releases before 0.9.0 reject the key
+        return json.dumps(values, indent=2) + "\n"
 
 
 def plan_in(text: str) -> ClusterPlan:
@@ -97,7 +104,8 @@ def plan_in(text: str) -> ClusterPlan:
     if values.pop("format") != _FORMAT:
         raise ValueError("unsupported format")
     nodes = tuple(NodePlan(**node) for node in values.pop("nodes"))
-    return ClusterPlan(nodes=nodes, **values)
+    extra_hosts = tuple(values.pop("extra_hosts", ()))
+    return ClusterPlan(nodes=nodes, extra_hosts=extra_hosts, **values)
 
 
 def nodes_in(text: str) -> tuple[NodePlan, ...]:
@@ -108,6 +116,20 @@ def nodes_in(text: str) -> tuple[NodePlan, ...]:
     nodes = tuple(node_in(one) for one in text.split(","))
     check_nodes(nodes)
     return nodes
+
+
+def hosts_in(text: str) -> tuple[str, ...]:
+    """Return the hosts in `coord.example.com,192.0.2.7`. Raises ProvisionError."""
+    hosts = tuple(one.strip() for one in text.split(",") if one.strip())
+    for host in hosts:
+        try:
+            ipaddress.ip_address(host.strip("[]"))
+        except ValueError:
+            if not _DNS_NAME.fullmatch(host):
+                raise ProvisionError(
+                    f"{host!r} is not a host name or an IP address; omit any scheme and port"
+                ) from None
+    return hosts
 
 
 def local_nodes(count: int, base_port: int = CLIENT_PORT) -> tuple[NodePlan, ...]:

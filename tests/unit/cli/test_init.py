@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from coord.security.credentials import load_credentials
 from tests.support.cli import Cli
@@ -113,3 +114,23 @@ def test_the_last_copies_of_the_ca_key_stay(cli: Cli, tmp_path: Path) -> None:
     (tmp_path / "c/authority/ca.key").unlink()
     assert "the CA's private key" in cli(*init, "--renew", "--offline-authority").err
     assert len(list(tmp_path.rglob("ca.key"))) == 3
+
+
+def test_extra_hosts_are_in_every_later_certificate(cli: Cli, tmp_path: Path) -> None:
+    def extra_hosts(node: str) -> list[str]:
+        pem = (tmp_path / f"c/{node}/tls/node.crt").read_bytes()
+        extensions = x509.load_pem_x509_certificate(pem).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        return [str(one.value) for one in names][4:]  # after the URI and the node's own names
+
+    init = "init", "--dir", str(tmp_path / "c")
+    cli(*init, "--nodes", "n1=host1")
+    assert "extra_hosts" not in (tmp_path / "c/cluster.json").read_text()  # as in 0.8.0
+    assert "--renew" in cli(*init, "--extra-hosts", "a.example.com").err
+    cli(*init, "--renew", "--extra-hosts", "a.example.com, 192.0.2.7")
+    cli(*init, "--add", "n2=host2")
+    cli(*init, "--new-authority")
+    assert extra_hosts("n1") == extra_hosts("n2") == ["a.example.com", "192.0.2.7"]
+    assert "omit any scheme and port" in cli(*init, "--renew", "--extra-hosts", "b:7400").err
+    cli(*init, "--renew", "--extra-hosts", "*.example.com")
+    assert extra_hosts("n2") == ["*.example.com"]
