@@ -26,6 +26,16 @@ tls:
   issuerRef:
     name: ""
     kind: Issuer
+  # With cert-manager: further names for every node's certificate, such as that of clientService.
+  extraDnsNames: []
+
+# The Service RELEASE-client, on port 7400, for clients outside the Kubernetes cluster.
+clientService:
+  enabled: false
+  type: LoadBalancer
+  # For example, your provider's annotation for an internal load balancer.
+  annotations: {}
+  loadBalancerSourceRanges: []
 
 # Node settings, which override the chart's. See docs/reference/configuration.md.
 config: {}
@@ -59,13 +69,24 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 terminationGracePeriodSeconds: 30
+
+# These apply to the nodes' pods. `worker` and `web` take the same settings for their own pods.
 # An existing service account, for example one with access to the backup bucket.
 serviceAccountName: ""
+# Only for programs that call the Kubernetes API. Cloud credentials do not need it.
+automountServiceAccountToken: false
+podLabels: {}
+podAnnotations: {}
 # By default, the scheduler prefers to place the nodes on different machines and zones.
 affinity: {}
+# A constraint without a labelSelector counts the pods of the same component.
+topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
-podAnnotations: {}
+runtimeClassName: ""
+priorityClassName: ""
+extraVolumes: []
+extraVolumeMounts: []
 
 # These two apply to all pods. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
@@ -85,8 +106,9 @@ worker:
   # Required: an image built FROM the node image, with your agent in its working directory.
   image: ""
   module: agent.py
-  # null leaves the number to an autoscaler.
   replicas: 2
+  # Ignores `replicas`, and leaves the number of pods to an autoscaler.
+  autoscaled: false
   # Concurrent tasks per pod, or auto to follow its load.
   slots: 8
   # How long running tasks may take to finish when a pod stops.

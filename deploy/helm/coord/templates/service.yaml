@@ -14,3 +14,28 @@ spec:
     - {name: client, port: 7400, appProtocol: tcp}
     - {name: peer, port: 7500, appProtocol: tcp}
     - {name: http, port: 7600, appProtocol: tcp}
+{{- $clients := .Values.clientService | default dict }}
+{{- if $clients.enabled }}
+{{- $type := $clients.type | default "LoadBalancer" }}
+{{- if and (eq .Values.tls.mode "none") (ne $type "ClusterIP") }}
+{{- fail "clientService would give full access to everyone who can reach it, because tls.mode is none. Enable TLS, or set clientService.type=ClusterIP" }}
+{{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-client
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
+  {{- with $clients.annotations }}
+  annotations: {{- include "coord.strings" . | indent 4 }}
+  {{- end }}
+spec:
+  type: {{ $type }}
+  {{- with $clients.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: {{- include "coord.selector" (list . "node") | nindent 4 }}
+  ports:
+    - {name: client, port: 7400, appProtocol: tcp}
+{{- end }}

@@ -52,28 +52,15 @@ spec:
 {{- $tls := ne .Values.tls.mode "none" }}
 {{- $prefix := ternary "tls" "node" (eq .Values.tls.mode "cert-manager") }}
     metadata:
-      labels: {{- include "coord.selector" (list . "node") | nindent 8 }}
+      labels: {{- include "coord.podLabels" (list . "node") | nindent 8 }}
       annotations:
         checksum/config: {{ include "coord.config" . | sha256sum | quote }}
-        {{- range $name, $value := merge (dict) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "coord") }}
-        {{ quote $name }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
-        {{- end }}
+        {{- include "coord.strings" (merge (dict) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "coord")) | indent 8 }}
     spec:
-      automountServiceAccountToken: false
-      # Service links would add COORD_* variables, which nodes read as settings.
-      enableServiceLinks: false
-      {{- with .Values.serviceAccountName }}
-      serviceAccountName: {{ . }}
-      {{- end }}
+      {{- include "coord.podSpec" (list . "node") | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- if not .Values.affinity }}
       affinity:
-        {{- if .Values.affinity }}
-        {{- toYaml .Values.affinity | nindent 8 }}
-        {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
@@ -83,7 +70,7 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "coord.selector" (list $ "node") | nindent 20 }}
             {{- end }}
-        {{- end }}
+      {{- end }}
       {{- if $tls }}
       initContainers:
         - {{ include "coord.tlsCopier" (list . "once") | indent 10 | trim }}
@@ -138,6 +125,7 @@ spec:
             {{- if .Values.backup.claimName }}
             - {name: backups, mountPath: /var/backups/coord}
             {{- end }}
+            {{- include "coord.items" .Values.extraVolumeMounts | indent 12 }}
         {{- if $tls }}
         - {{ include "coord.tlsCopier" (list . "watch") | indent 10 | trim }}
         {{- end }}
@@ -172,4 +160,5 @@ spec:
         - name: backups
           persistentVolumeClaim: {claimName: {{ . | quote }}}
         {{- end }}
+        {{- include "coord.items" .Values.extraVolumes | indent 8 }}
 {{- end }}

@@ -33,14 +33,12 @@ spec:
     matchLabels: {{- include "coord.selector" (list . "web") | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "coord.selector" (list . "web") | nindent 8 }}
+      labels: {{- include "coord.podLabels" (list . "web") | nindent 8 }}
+      {{- with $web.podAnnotations }}
+      annotations: {{- include "coord.strings" . | indent 8 }}
+      {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml $web.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $web.tolerations | nindent 8 }}
+      {{- include "coord.podSpec" (list . "web") | nindent 6 }}
       containers:
         - name: web
           image: {{ include "coord.image" . | quote }}
@@ -92,6 +90,7 @@ spec:
             {{- if or $tls $web.tlsSecret }}
             - {name: tls, mountPath: /etc/coord-web, readOnly: true}
             {{- end }}
+            {{- include "coord.items" $web.extraVolumeMounts | indent 12 }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -122,4 +121,5 @@ spec:
                   items: [{key: client-secret, path: oidc-client-secret}]
               {{- end }}
         {{- end }}
+        {{- include "coord.items" $web.extraVolumes | indent 8 }}
 {{- end }}

@@ -9,7 +9,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "coord.selector" (list . "worker") | nindent 4 }}
 spec:
-  {{- if not (kindIs "invalid" $worker.replicas) }}
+  {{- if not (or $worker.autoscaled (kindIs "invalid" $worker.replicas)) }}
   replicas: {{ $worker.replicas }}
   {{- end }}
   # Stops a rollout whose workers crash soon after they connect.
@@ -18,15 +18,13 @@ spec:
     matchLabels: {{- include "coord.selector" (list . "worker") | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "coord.selector" (list . "worker") | nindent 8 }}
+      labels: {{- include "coord.podLabels" (list . "worker") | nindent 8 }}
+      {{- with $worker.podAnnotations }}
+      annotations: {{- include "coord.strings" . | indent 8 }}
+      {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "coord.podSpec" (list . "worker") | nindent 6 }}
       terminationGracePeriodSeconds: {{ add $worker.drainSeconds 15 }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml $worker.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $worker.tolerations | nindent 8 }}
       {{- if $home }}
       initContainers:
         # The volume hides the image's HOME, so it starts as a copy of the readable files there.
@@ -91,6 +89,7 @@ spec:
             {{- if $tls }}
             - {name: credentials, mountPath: /etc/coord-worker, readOnly: true}
             {{- end }}
+            {{- include "coord.items" $worker.extraVolumeMounts | indent 12 }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -102,4 +101,5 @@ spec:
             secretName: {{ required "worker.credentialsSecret is required with TLS; create its file with `coord token create --out`" $worker.credentialsSecret | quote }}
             defaultMode: 288 # 0440
         {{- end }}
+        {{- include "coord.items" $worker.extraVolumes | indent 8 }}
 {{- end }}
