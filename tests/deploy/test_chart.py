@@ -1,44 +1,33 @@
-"""The Helm chart: what it renders, what an API server says to that, and nodes started from it."""
+"""The Helm chart: what it renders, and what an API server says to that.
+
+tests/kubernetes runs its pods."""
 
 from __future__ import annotations
 
-import datetime as dt
 import json
-import os
 import re
 import shutil
 import tomllib
-from collections.abc import AsyncIterator, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
 
-import httpx
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID
 from ruamel.yaml import YAML
 
 from coord.node.config import load_config
-from coord.security.authority import Authority
-from coord.security.credentials import load_credentials, save_credentials
 from scripts.lib import gen_chart_schema
-from tests.support.api_server import ApiServer, kube_apiserver, pem_of
-from tests.support.bash import last_backup, paste
-from tests.support.containers import ROOT, Container, output_of, run_script, stop_all, tool
-from tests.support.doctor import findings_of, has
+from tests.support.api_server import ApiServer, kube_apiserver
+from tests.support.containers import ROOT, Container, output_of, stop_all, tool
 from tests.support.etcd import etcd_server
-from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
-from tests.support.pages import Page, Shell
+from tests.support.kubernetes import CHART, NODES, Manifest, helm, only, render
+from tests.support.old_build import RELEASES, why_missing
+from tests.support.pages import Page
 from tests.support.waiting import eventually
 
 PAGE = Page("operations/kubernetes.md")
 REQUIRED = ("--set", "image.repository=coord", "--set-string", f"adminTokenHash={'a' * 64}")
 WORKER = ("--set", "worker.enabled=true,worker.image=agent:1,worker.credentialsSecret=agent")
 SHARED_BACKUPS = ("--set", "backup.destination=/var/backups/coord,backup.claimName=backups")
-SUBMIT = """coord task submit --queue hello --payload '"Ada"' --wait"""
 
 
 def values_from(block: str, folder: Path) -> tuple[str, str]:
@@ -114,6 +103,7 @@ def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
         ("resources.limit.memory=1Gi", "limit"),
         ("image.pullPolicy=always", "pullPolicy"),
         ("replica=5", "replica"),
+        (r"podLabels.app\.kubernetes\.io/component=web", "selects its pods by that label"),
         ("config.log_levl=debug", "log_levl"),
         ("config.log_level=verbose", "log_level"),
         ("config.snapshot_bytes=1Gi", "snapshot_bytes"),
@@ -184,177 +174,108 @@ def test_a_release_name_that_pods_cannot_have_is_refused(name: str) -> None:
 
 
 async def test_a_node_sees_only_its_own_key_and_its_renewal(tmp_path: Path) -> None:
-    cluster = Kubernetes(tmp_path)
-    cluster.manifests = render(*REQUIRED)
-    for one in NODES:
-        cluster.secrets[f"{one}-tls"] = {"ca.crt": b"", "node.crt": b"", "node.key": one.encode()}
-    pod = only(cluster.manifests, "StatefulSet")["spec"]["template"]["spec"]
-    node, sidecar = (cluster.container("coord-1", pod, one) for one in pod["containers"])
+    pod = only(render(*REQUIRED), "StatefulSet")["spec"]["template"]["spec"]
+    node, copier = pod["containers"]
+    assert {one["name"] for one in node["volumeMounts"]} == {"data", "config", "tmp", "tls"}
+    for name in NODES:
+        (secret := tmp_path / "secrets" / name).mkdir(parents=True)
+        for file in "ca.crt", "tls.crt", "tls.key":
+            (secret / file).write_text(name)
+    paths = {one["mountPath"]: tmp_path / one["name"] for one in copier["volumeMounts"]}
+    sidecar = Container(tmp_path / "log", paths, {"NODE": "coord-1"})
 
-    def keys() -> list[bytes]:
-        mounts = [one for one in node.replacements.values() if isinstance(one, Path)]
-        return [key.read_bytes() for mount in mounts for key in mount.rglob("*.key")]
+    def keys() -> list[str]:
+        return [key.read_text() for key in tmp_path.glob("tls/*/*.key")]
 
-    sidecar.start([one.replace("sleep 10", "sleep 0.05") for one in pod["containers"][1]["args"]])
+    sidecar.start([one.replace("sleep 10", "sleep 0.05") for one in copier["args"]])
     try:
-        await eventually(lambda: keys() == [b"coord-1"])
-        (tmp_path / "new").write_bytes(b"renewed")
-        (tmp_path / "new").replace(tmp_path / "coord-1-secrets/coord-1/tls.key")
-        await eventually(lambda: keys() == [b"renewed"])
+        await eventually(lambda: keys() == ["coord-1"])
+        (tmp_path / "new").write_text("renewed")
+        (tmp_path / "new").replace(tmp_path / "secrets/coord-1/tls.key")
+        await eventually(lambda: keys() == ["renewed"])
     finally:
         assert await stop_all([sidecar]) == [0]
 
 
-@pytest.fixture
-async def kubernetes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Kubernetes]:
-    tool("helm")
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "agent.py").write_text((ROOT / "examples/hello/tasks.py").read_text())
-    cluster = Kubernetes(tmp_path, *SHARED_BACKUPS, "--set", "config.backup_log_interval_ms=10000")
-    yield cluster
-    codes = await stop_all(cluster.pods.values())
-    assert not any(codes), "every pod shuts down cleanly on SIGTERM"
+@pytest.mark.parametrize("component", ["node", "worker", "web"])
+def test_each_kind_of_pod_has_its_own_settings(component: str, tmp_path: Path) -> None:
+    fields = {
+        "serviceAccountName": "123",
+        "automountServiceAccountToken": True,
+        "runtimeClassName": "gvisor",
+        "priorityClassName": "high",
+        "nodeSelector": {"pool": "a"},
+        "tolerations": [{"key": "spot", "tolerationSeconds": 3_600_000}],
+        "affinity": {"podAffinity": {}},
+    }
+    volume, mount = {"name": "models", "emptyDir": {}}, {"name": "models", "mountPath": "/models"}
+    own_spread = {"maxSkew": 2, "labelSelector": {"matchLabels": {"a": "b"}}}
+    values = fields | {
+        "podLabels": {"year": 2027},
+        "podAnnotations": {"note": "a: b\nc"},
+        "topologySpreadConstraints": [{"maxSkew": 1}, own_spread],
+        "extraVolumes": [volume],
+        "extraVolumeMounts": [mount],
+    }
+    (file := tmp_path / "values.json").write_text(
+        json.dumps(values if component == "node" else {component: values})
+    )
+
+    def workloads(*options: str) -> dict[str, Manifest]:
+        found = render(*REQUIRED, *WORKER, "--set=web.enabled=true", *options)
+        return {
+            one["metadata"]["labels"]["app.kubernetes.io/component"]: one["spec"]
+            for one in found
+            if one["kind"] in ("StatefulSet", "Deployment")
+        }
+
+    before, after = workloads(), workloads(f"--values={file}")
+    selector, pod = before.pop(component)["selector"], after.pop(component)["template"]
+    assert after == before
+    assert pod["metadata"]["labels"] == selector["matchLabels"] | {"year": "2027"}
+    assert pod["metadata"]["annotations"]["note"] == "a: b\nc"
+    assert {name: pod["spec"][name] for name in fields} == fields
+    spread = [{"maxSkew": 1, "labelSelector": selector}, own_spread]
+    assert pod["spec"]["topologySpreadConstraints"] == spread
+    assert volume in pod["spec"]["volumes"]
+    assert mount in pod["spec"]["containers"][0]["volumeMounts"]
 
 
-def shell_for(kubernetes: Kubernetes) -> Shell:
-    async def grep(*arguments: str) -> None:
-        print(output_of("grep", *arguments))
-
-    async def export(*assignments: str) -> None:
-        os.environ.update(one.split("=") for one in assignments if "ENDPOINTS" not in one)
-
-    forwarded = f"127.0.0.1:{kubernetes.ports['coord-0'][7400]}"
-    programs = {"helm": kubernetes.helm, "kubectl": kubernetes.kubectl}
-    return Shell([forwarded], grep=grep, export=export, **programs)
+@pytest.mark.parametrize("setting", ["autoscaled=true,worker.replicas=2", "replicas=null"])
+def test_the_number_of_workers_can_be_left_to_an_autoscaler(setting: str) -> None:
+    found = render(*REQUIRED, *WORKER, f"--set=worker.{setting}")
+    assert "replicas" not in only(found, "Deployment")["spec"]
 
 
-async def install(kubernetes: Kubernetes) -> Shell:
-    shell = shell_for(kubernetes)
-    await run_script(shell, PAGE.block("helm install"))
-    await shell.run(PAGE.block("port-forward").replace("coord doctor\n", ""))
-    await shell.run(PAGE.block("worker.enabled"))
-    assert "Hello, Ada!" in await shell.run(SUBMIT)
-    return shell
+def test_outside_clients_reach_only_the_client_port_of_ready_nodes(tmp_path: Path) -> None:
+    outside = "--set=clientService.enabled=true,tls.extraDnsNames={coord.example.com}"
+    found = render(*REQUIRED, *values_from("tls:", tmp_path), outside)
+    headless, balanced = (one["spec"] for one in found if one["kind"] == "Service")
+    assert balanced == {
+        "type": "LoadBalancer",
+        "selector": headless["selector"],
+        "ports": headless["ports"][:1],
+    }
+    names = [one["spec"]["dnsNames"][-1] for one in found if one["kind"] == "Certificate"]
+    assert names == ["coord.example.com"] * 3
+    with pytest.raises(AssertionError, match="full access to everyone"):
+        render(*REQUIRED, outside, "--set=tls.mode=none")
 
 
 @pytest.mark.slow
-async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> None:
-    await install(kubernetes)
-    (worker,) = only(kubernetes.manifests, "Deployment")["spec"]["template"]["spec"]["containers"]
-    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
-        path = worker[probe]["httpGet"]["path"]
-        await kubernetes.pods["worker"].until_probe(kubernetes.ports["worker"][7800], path)
-    found = await findings_of(f"127.0.0.1:{kubernetes.ports['coord-1'][7400]}")
-    assert has(found, "ok quorum"), found
-    assert has(found, "ok certificates"), found
-
-
-@pytest.mark.long
-async def test_the_autoscaling_guide_gives_keda_its_number(kubernetes: Kubernetes) -> None:
-    shell, page = await install(kubernetes), Page("operations/autoscaling.md")
-    await shell.run(page.block("helm upgrade"))
-    await shell.run("coord task submit --queue reports --payload one")
-    authentication, scaled = (
-        one["spec"] for one in YAML(typ="safe").load_all(page.block("ScaledObject"))
-    )
-    workers = {one["metadata"]["name"]: one for one in kubernetes.manifests}[
-        scaled["scaleTargetRef"]["name"]
-    ]
-    assert "replicas" not in workers["spec"]
-    (secret,), trigger = authentication["secretTargetRef"], scaled["triggers"][0]["metadata"]
-    token, url = (
-        kubernetes.secrets[secret["name"]][secret["key"]].decode(),
-        urlsplit(trigger["url"]),
-    )
-    port = kubernetes.ports["web"][url.port]
-    await kubernetes.pods["web"].until_probe(port)
-    async with httpx.AsyncClient(headers={"Host": url.netloc}, trust_env=False) as http:
-        local = f"http://127.0.0.1:{port}{url.path}"
-        assert (await http.get(local)).status_code == 401
-        response = await http.get(local, headers={"Authorization": f"Bearer {token}"})
-    assert response.json()[trigger["valueLocation"]] == 1
-    await kubernetes.pods["worker"].until_probe(kubernetes.ports["worker"][7800], "/metrics")
-
-
-@pytest.mark.long
-async def test_the_guide_restores_a_backup(kubernetes: Kubernetes, tmp_path: Path) -> None:
-    shell = await install(kubernetes)
-    await shell.run("coord kv put kept before")
-    await eventually(lambda: any(tmp_path.glob("backups/[!.]*.backup")), what="a scheduled backup")
-    await shell.run(f"coord backup create {tmp_path}/backups")
-    await shell.run("coord kv put kept after")
-    shell.variables["destination"] = "/var/backups/coord"
-    listed = last_backup(await paste(shell, PAGE.block("maintenance=true")))
-    built = last_backup(await paste(shell, PAGE.block("--from $destination")))
-    await shell.run(f"kubectl exec coord-2 -- coord backup verify {built}")
-    (tmp_path / "coord-1-data/data").rename(tmp_path / "lost")
-    await paste(shell, f"file=$destination/{listed}\n{PAGE.block('backup restore')}")
-    assert "before" in await shell.run("coord kv get kept")
-    assert has(await findings_of(shell.endpoints), "problem hold")
-    await shell.run("coord cluster resume")
-    assert "Hello, Ada!" in await shell.run(SUBMIT)
-
-
-@pytest.mark.long
-async def test_a_node_is_rebuilt_on_a_new_volume(kubernetes: Kubernetes, tmp_path: Path) -> None:
-    shell = await install(kubernetes)
-    await stop_all([kubernetes.pods["coord-1"]])
-    (tmp_path / "coord-1-data").rename(tmp_path / "deleted-claim")
-    await shell.run("kubectl delete pod coord-1\nkubectl rollout status statefulset/coord")
-    assert "learner" not in await shell.run("coord status")
-
-
-@pytest.mark.long
-async def test_nodes_accept_the_certificates_that_the_chart_requests(
-    kubernetes: Kubernetes, tmp_path: Path
+@pytest.mark.parametrize("commit", [RELEASES["0.4.0"], RELEASES["0.8.0"]])
+def test_the_reused_values_of_a_release_give_the_same_workloads(
+    commit: str, tmp_path: Path
 ) -> None:
-    """Another CA than that of `coord init` issues them."""
-    values = values_from("tls:", tmp_path)
-    ca = Authority.create("company")
-    for one in render(*REQUIRED, *values):
-        if one["kind"] == "Certificate":
-            kubernetes.secrets[one["spec"]["secretName"]] = issue(one["spec"], ca)
-    assert len(kubernetes.secrets) == len(NODES)
-    shell, script = shell_for(kubernetes), PAGE.block("helm install")
-    script = re.sub(r"(?s)for node.*done\n", "", script).replace(
-        "--wait", f"--wait {' '.join(values)}"
-    )
-    await run_script(shell, script)
-    path = tmp_path / "cluster/admin.credentials"
-    save_credentials(path, replace(load_credentials(path), roots=ca.pem, certificate=b"", key=b""))
-    os.environ["COORD_CREDENTIALS"] = str(path)
-    await shell.run(PAGE.block("worker.enabled"))
-    assert "Hello, Ada!" in await shell.run(SUBMIT)
-
-
-def issue(spec: Manifest, ca: Authority) -> dict[str, bytes]:
-    """Return the Secret for a cert-manager Certificate."""
-    assert spec["usages"] == ["digital signature", "server auth", "client auth"]
-    assert (spec["privateKey"]["algorithm"], spec["privateKey"]["size"]) == ("ECDSA", 256)
-    key, now = ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC)
-    names = [
-        *map(x509.UniformResourceIdentifier, spec["uris"]),
-        *map(x509.DNSName, spec["dnsNames"]),
-    ]
-    uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-    certificate = (
-        x509.CertificateBuilder(
-            ca.certificate.subject,
-            x509.Name.from_rfc4514_string(f"CN={spec['commonName']}"),
-            key.public_key(),
-            x509.random_serial_number(),
-            now,
-            now + dt.timedelta(days=90),
-        )
-        .add_extension(x509.SubjectAlternativeName(names), critical=False)
-        .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
-        .sign(ca.key, hashes.SHA256())
-    )
-    return {
-        "ca.crt": ca.pem,
-        "tls.crt": certificate.public_bytes(serialization.Encoding.PEM),
-        "tls.key": pem_of(key),
-    }
+    """`--reuse-values` replaces the chart's defaults with those of the installed release."""
+    if reason := why_missing(commit):
+        pytest.skip(reason)
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    defaults = output_of("git", "show", f"{commit}:deploy/helm/coord/values.yaml", cwd=ROOT)
+    (chart / "values.yaml").write_text(defaults)
+    options = *REQUIRED, *WORKER, "--set=web.enabled=true", "--namespace=default"
+    reused = YAML(typ="safe").load_all(helm("template", "coord", chart, *options))
+    assert [one for one in reused if one] == render(*options)
 
 
 @pytest.fixture
@@ -378,6 +299,7 @@ def test_an_api_server_accepts_the_manifests(api_server: ApiServer, tmp_path: Pa
     base = (*REQUIRED, *WORKER, "--set", "web.enabled=true", "--namespace", "strict")
     for options in (
         values_from("backup:", tmp_path),
+        (*values_from("worker:", tmp_path), "--set", "clientService.enabled=true"),
         (*SHARED_BACKUPS, "--set", "maintenance=true,storage.className=ssd,worker.replicas=null"),
         ("--set", "tls.mode=none,replicas=1,podAnnotations.a=b,worker.env[0].name=A"),
     ):

@@ -24,11 +24,7 @@ CHANGE = "config.log_level=debug"
 
 
 def status(ready: bool) -> Manifest:
-    condition = {
-        "type": "Ready",
-        "status": str(ready),
-        "lastTransitionTime": "2020-01-01T00:00:00Z",
-    }
+    condition = {"type": "Ready", "status": str(ready)}
     return {"status": {"phase": "Running", "conditions": [condition]}}
 
 
@@ -114,7 +110,7 @@ def test_a_change_of_the_volumes_is_explained(tmp_path: Path, change: str, error
 
 
 class Cluster:
-    """Real controllers without a kubelet: no container runs, and the test sets the pods' status."""
+    """Real controllers without a kubelet: no container runs."""
 
     def __init__(self, server: ApiServer) -> None:
         self._environment = server.environment
@@ -125,9 +121,6 @@ class Cluster:
     def pods(self) -> dict[str, str]:
         found = json.loads(self.run("kubectl get pods -o json"))["items"]
         return {one["metadata"]["name"]: one["metadata"]["uid"] for one in found}
-
-    def set_status(self, name: str, patch: Manifest) -> None:
-        self.run(f"kubectl patch {name} --subresource=status --type=merge -p '{json.dumps(patch)}'")
 
     async def replaced_since(self, before: dict[str, str]) -> list[str]:
         """Wait for the controller to process the StatefulSet, and return the pods it replaced."""
@@ -170,43 +163,3 @@ async def test_a_pod_of_an_earlier_chart_can_be_repaired(cluster: Cluster, tmp_p
     cluster.run(repair)
     assert await cluster.replaced_since(before) == ["coord-0"]
     assert "memory: 4Gi" in cluster.run("kubectl get pod coord-0 -o yaml")
-
-
-@pytest.mark.long
-async def test_the_guide_repairs_a_pod_and_grows_the_disks(cluster: Cluster) -> None:
-    storage_class = {
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": {"name": "ssd"},
-        "provisioner": "example.invalid/ssd",
-        "allowVolumeExpansion": True,
-    }
-    cluster.run(f"echo '{json.dumps(storage_class)}' | kubectl create -f -")
-    cluster.run(f"helm install coord deploy/helm/coord --set {REQUIRED},storage.className=ssd")
-    await cluster.replaced_since({})
-    for name in NODES:
-        cluster.set_status(f"pod/{name}", status(name != "coord-0"))
-        cluster.set_status(f"pvc/data-{name}", {"status": {"phase": "Bound"}})
-    before, upgrade = cluster.pods(), "helm upgrade coord deploy/helm/coord --reuse-values --set"
-    with pytest.raises(AssertionError, match="these pods are not ready: coord-0"):
-        cluster.run(f"{upgrade} resources.limits.memory=4Gi")
-
-    assert "no node has been restarted" in cluster.run(PAGE.block("updateStrategy=OnDelete"))
-    assert await cluster.replaced_since(before) == ["coord-0"]
-    assert "memory: 4Gi" in cluster.run("kubectl get pod coord-0 -o yaml")
-    with pytest.raises(AssertionError, match="lose the quorum"):
-        cluster.run(PAGE.block("updateStrategy=RollingUpdate"))
-    cluster.set_status("pod/coord-0", status(True))
-    before = cluster.pods()
-    cluster.run(PAGE.block("updateStrategy=RollingUpdate"))
-    for name in ("coord-2", "coord-1"):
-        await eventually(lambda before=before: cluster.pods() != before)
-        assert await cluster.replaced_since(before) == [name]
-        before = cluster.pods()
-        cluster.set_status(f"pod/{name}", status(True))
-
-    with pytest.raises(AssertionError, match="Grow the disks"):
-        cluster.run(f"{upgrade} storage.size=40Gi")
-    cluster.run(PAGE.block("cascade=orphan"))
-    assert await cluster.replaced_since(before) == []
-    assert cluster.run("kubectl get statefulset,pvc -o yaml").count("storage: 40Gi") == 4

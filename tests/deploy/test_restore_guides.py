@@ -1,6 +1,6 @@
 """The restores of the deployment guides stop at whichever command fails.
 
-test_under_podman.py, test_under_systemd.py and test_chart.py run them on real nodes."""
+test_under_podman.py, test_under_systemd.py and tests/kubernetes run them on real nodes."""
 
 from __future__ import annotations
 

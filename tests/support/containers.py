@@ -19,8 +19,6 @@ from typing import Any
 import pytest
 
 from tests.support.coord_command import bare_environment
-from tests.support.pages import Shell
-from tests.support.probes import until_probe
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
@@ -59,16 +57,6 @@ class Container:
                 [self.local(word) for word in command], stdout=log, stderr=log, **self._options()
             )
 
-    async def until_probe(self, port: int, path: str = "/readyz") -> None:
-        def check() -> None:
-            assert self.process is not None
-            assert self.process.poll() is None, self.log.read_text()[-3_000:]
-
-        await until_probe(port, path, check=check)
-
-    async def run(self, command: Sequence[str]) -> str:
-        return await asyncio.to_thread(self.run_blocking, command)
-
     def run_blocking(self, command: Sequence[str]) -> str:
         return output_of(*[self.local(word) for word in command], **self._options())
 
@@ -97,15 +85,3 @@ async def stop_all(containers: Iterable[Container]) -> list[int]:
             codes.append(process.wait())
         print(f"--- {one.log.name}\n{one.log.read_text()[-3_000:]}", file=sys.stderr)
     return codes
-
-
-async def run_script(shell: Shell, script: str) -> str:
-    """Run a snippet that may also have plain assignments and `for` loops."""
-
-    def unroll(loop: re.Match[str]) -> str:
-        return "".join(loop[3].replace(f"${loop[1]}", word) for word in loop[2].split())
-
-    for name, value in re.findall(r"^(\w+)=([^$\s]+)$", script, re.MULTILINE):
-        shell.variables[name] = value
-        script = script.replace(f"{name}={value}\n", "")
-    return await shell.run(re.sub(r"(?ms)^for (\w+) in (.*?); do\n(.*?)^done\n", unroll, script))
