@@ -15,9 +15,12 @@ PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
 SHARED = (
+    "coord.common.advice",
     "coord.common.checksum",
     "coord.common.durations",
+    "coord.common.error_text",
     "coord.common.escapes",
+    "coord.common.exact_json",
     "coord.common.following_wait",
     "coord.common.json_counts",
     "coord.common.request_defaults",
@@ -39,6 +42,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.audit_chain": (),
     "coord.common.tracing": (),
     "coord.core": ("coord.common.audit_chain",),
+    "coord.common.advice": (),
     "coord.common.checksum": (),
     "coord.common.cron": (),
     "coord.common.following_wait": (),
@@ -58,7 +62,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.textfiles": (),
     "coord.common.threads": (),
     "coord.common.durations": (),
+    "coord.common.error_text": (),
     "coord.common.escapes": (),
+    "coord.common.exact_json": (),
     # Certificates, tokens and passwords.
     "coord.security": (),
     # Makes all gRPC channels, and opens all ports.

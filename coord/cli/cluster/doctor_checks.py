@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import ipaddress
 import math
-import shlex
 import statistics
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -25,7 +25,10 @@ from coord.client.cluster_types import (
 from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.schedules.types import Schedule
+from coord.client.tasks.parked import ParkedCounts
+from coord.client.topics.types import TopicInfo
 from coord.client.types import QueueInfo, RetentionPolicy
+from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.terminal.text import counted
 from coord.core.base.levels import BACKUPS_LEVEL
@@ -48,13 +51,14 @@ TOKEN_WARNING_MS: Final = 3 * DAY_MS
 MAX_SCHEDULES: Final = 10_000
 STALLED_CLEANUP_MS: Final = 3_600_000
 MAX_STALLED: Final = 10
+OF_ONE_TOPIC: Final = "subscriptions_of_one_topic"  # the kind of an ObjectCount
 _MAX_SHOWN: Final = 10
 _BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
 _SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
-_UNREACHABLE_ADVICE: Final = "Start the node or check its network. If it is gone, run "
+_UNREACHABLE_ADVICE: Final = "Start the node or check its network."
 # `member replace` alone would leave the new node without a certificate.
 _REPLACE_SECURED: Final = (
-    "`coord member remove {node}`. Then add a node: run `coord token create --node NEW`, start it "
+    "{remove}. Then add a node: run `coord token create --node NEW`, start it "
     "on its host with `coord serve --join TOKEN --data-dir DIR`, and run `coord member promote "
     "NEW`. If the cluster accepts no join tokens, add it with `coord init --add` instead."
 )
@@ -124,6 +128,8 @@ class Evidence:
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
+    parked: ParkedCounts | Missing = field(default_factory=lambda: ParkedCounts(Counter(), True))
+    topics: Sequence[TopicInfo] | Missing = ()  # only if one has many subscriptions
     comparison: Comparison = field(default_factory=Comparison)
     partial: Missing | None = None  # why `status` may come from a log that is not replayed yet
 
@@ -224,19 +230,24 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
     secured = any(one.secured for one in up)
     for one in status.members:
         if not one.reachable:
-            remedy = _REPLACE_SECURED.format(node=one.id) if secured else "`coord member replace`."
+            remove = cited("coord member remove", one.id)
+            remedy = (
+                _REPLACE_SECURED.format(remove=remove) if secured else "`coord member replace`."
+            )
+            # Only a leader can change the members.
+            if_gone = f" If it is gone, run {remedy}" if evidence.has_leader else ""
             yield Result(
                 Status.PROBLEM,
                 one.note or f"no response at {one.address}",
-                "See the node's log." if one.note else _UNREACHABLE_ADVICE + remedy,
+                "See the node's log." if one.note else _UNREACHABLE_ADVICE + if_gone,
                 one.id,
             )
         elif one.role == "learner":
             yield Result(
                 Status.WARNING,
                 "is a learner and does not vote",
-                f"If it is new, run `coord member promote {one.id}`. A rebuilt node votes again "
-                "once it has caught up.",
+                f"If it is new, run {cited('coord member promote', one.id)}. A rebuilt node votes "
+                "again once it has caught up.",
                 one.id,
             )
         elif committed - one.applied_index > MAX_LAG_ENTRIES:
@@ -530,13 +541,18 @@ def _tokens(evidence: Evidence) -> Iterator[Result]:
         left_ms = one.expires_unix_ms - evidence.now_ms
         when = f"expires in {duration(left_ms)}" if left_ms > 0 else "has expired"
         days = (one.expires_unix_ms - one.created_unix_ms) // DAY_MS
-        roles = "".join(f" --role {shlex.quote(role)}" for role in one.roles)
+        create = cited(
+            "coord token create",
+            ("--user", one.user),
+            *[("--role", role) for role in one.roles],
+            ("--ttl", f"{days}d"),
+            ("--out", "FILE"),
+        )
         yield Result(
             Status.WARNING,
             f"token {one.id} of user {one.user} {when}",
-            f"Run `coord token create --user {shlex.quote(one.user)}{roles} --ttl {days}d --out "
-            "FILE`, with the program's --namespace if it has one, and deploy the file. If the "
-            f"token is unused, run `coord token revoke {one.id}`.",
+            f"Run {create}, with the program's --namespace if it has one, and deploy the file. "
+            f"If the token is unused, run {cited('coord token revoke', one.id)}.",
         )
     if (more := len(expiring) - _MAX_SHOWN) > 0:
         message = f"expiring as well: {counted(more, 'token')}"
@@ -650,10 +666,24 @@ def _objects(evidence: Evidence) -> Iterator[Result]:
         if one.count >= NEARLY_FULL * one.limit:
             yield Result(
                 Status.WARNING,
-                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}",
+                f"{one.kind.replace('_', ' ')}: {one.count:,} of at most {one.limit:,}"
+                + _fullest_owner(evidence, one),
                 "Delete those that you no longer need. At the limit, new ones are rejected.",
             )
     yield Result(Status.OK, "no limit on the number of objects is reported as nearly reached")
+
+
+def _fullest_owner(evidence: Evidence, count: ObjectCount) -> str:
+    """Name a queue or topic that accounts for a count. The counts cover all namespaces, so the
+    current one may have none."""
+    owners: list[tuple[int, str]] = []
+    if count.kind == "tasks" and not isinstance(evidence.queues, Missing):
+        owners = [(one.kept, f"queue {one.queue!r}") for one in evidence.queues if one.kept]
+    elif count.kind == OF_ONE_TOPIC and not isinstance(evidence.topics, Missing):
+        full = [x for x in evidence.topics if x.subscription_count >= NEARLY_FULL * count.limit]
+        owners = [(one.subscription_count, f"topic {one.name!r}") for one in full]
+    objects, owner = max(owners, default=(0, ""))
+    return f"; {owner} has {objects:,}" if owner else ""
 
 
 def _backups(evidence: Evidence) -> Iterator[Result]:
@@ -726,15 +756,15 @@ def _schedules(evidence: Evidence) -> Iterator[Result]:
         return
     stuck = [one for one in schedules if _is_stuck(one, evidence.now_ms)]
     for one in stuck[:_MAX_SHOWN]:
-        name = shlex.quote(one.name)
         yield Result(
             Status.WARNING,
             f"schedule {one.name} is stuck in the future, because a leader's clock was ahead: its "
             f"next run is in {duration(one.next_unix_ms[0] - evidence.now_ms)}",
-            f"Once the clocks are correct, note its settings with `coord schedule get {name}`, and "
-            f"run `coord schedule delete {name}`. Then restart a worker that declares it, or run "
-            f"`coord schedule put {name}` with those settings. Due times that ran early will run "
-            "again.",
+            "Once the clocks are correct, note its settings with "
+            f"{cited('coord schedule get', one.name)}, and run "
+            f"{cited('coord schedule delete', one.name)}. Then restart a worker that declares it, "
+            f"or run {cited('coord schedule put', one.name)} with those settings. Due times that "
+            "ran early will run again.",
         )
     if (more := len(stuck) - _MAX_SHOWN) > 0:
         message = f"stuck as well: {counted(more, 'schedule')}"
@@ -763,8 +793,8 @@ def _cleanups(evidence: Evidence) -> Iterator[Result]:
         yield Result(
             Status.WARNING,
             f"the cleanups of dead task {run} have waited for over an hour",
-            f"Retry the task, or start them with `coord task cancel {run}`. The task option "
-            "clean_up_after_ms starts them automatically.",
+            f"Retry the task, or start them with {cited('coord task cancel', run)}. The task "
+            "option clean_up_after_ms starts them automatically.",
         )
     yield Result(Status.OK, "none has waited behind a dead task for an hour")
 
@@ -776,6 +806,46 @@ def _releases(evidence: Evidence) -> Iterator[Result]:
     for one in evidence.unserved[:_MAX_SHOWN]:
         yield Result(Status.WARNING, one.message, one.advice)
     yield Result(Status.OK, "no pinned run lacks a worker")
+
+
+def _runs(evidence: Evidence) -> Iterator[Result]:
+    queues, parked = evidence.queues, evidence.parked
+    if isinstance(parked, Missing):
+        yield _skipped("parked runs", parked)
+    else:
+        yield from _by_queue(parked.by_queue, "parked", is_exact=parked.is_complete)
+        if not parked.is_complete:
+            why = Missing("there are too many tasks", "Search all with `coord task parked`.")
+            yield _skipped("older parked runs", why)
+    if isinstance(queues, Missing):
+        yield _skipped("dead runs", queues)
+    else:
+        yield from _by_queue(Counter({one.queue: one.dead for one in queues if one.dead}), "dead")
+        if not isinstance(parked, Missing) and parked.is_complete:
+            yield Result(Status.OK, "no queue has dead or parked runs")
+
+
+def _by_queue(counts: Counter[str], state: str, *, is_exact: bool = True) -> Iterator[Result]:
+    """Warn of the queues with the most dead or parked tasks, and sum up the others."""
+
+    def warning(where: str, count: int, queue: str | None) -> Result:
+        of_queue = "--queue", queue
+        advice = (
+            f"See their errors with {cited('coord task list', of_queue, ('--state', 'dead'))}. "
+            "They run again only after `coord task retry`."
+            if state == "dead"
+            else f"See why with {cited('coord task parked', of_queue)}. "
+            "They continue only after a corrected deploy or `coord task resolve`."
+        )
+        tasks = counted(count, f"{state} task")
+        return Result(Status.WARNING, f"{where} {'' if is_exact else 'at least '}{tasks}", advice)
+
+    ranked = counts.most_common()
+    shown = len(ranked) if len(ranked) <= _MAX_SHOWN else _MAX_SHOWN - 1
+    for queue, count in ranked[:shown]:
+        yield warning(f"queue {queue!r} has", count, queue)
+    if rest := [count for _, count in ranked[shown:]]:
+        yield warning(f"{len(rest):,} more queues have", sum(rest), None)
 
 
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
@@ -801,4 +871,5 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "schedules": _schedules,
     "cleanups": _cleanups,
     "releases": _releases,
+    "runs": _runs,
 }
