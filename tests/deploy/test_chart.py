@@ -51,7 +51,11 @@ def test_slots_are_a_number_or_automatic(slots: str) -> None:
 
 def test_a_cluster_can_form_and_only_nodes_count_towards_its_budget() -> None:
     found = render(*REQUIRED, *WORKER)
-    nodes, service = only(found, "StatefulSet")["spec"], only(found, "Service")
+    nodes = only(found, "StatefulSet")["spec"]
+    service, stable = (one for one in found if one["kind"] == "Service")
+    (worker,) = only(found, "Deployment")["spec"]["template"]["spec"]["containers"]
+    hosts = [one.partition(".")[0] for one in worker["env"][0]["value"].split(",")]
+    assert hosts == [*NODES, stable["metadata"]["name"]]
     assert nodes["podManagementPolicy"] == "Parallel"
     assert nodes["serviceName"] == service["metadata"]["name"]
     assert service["spec"]["publishNotReadyAddresses"]
@@ -248,7 +252,7 @@ def test_the_number_of_workers_can_be_left_to_an_autoscaler(setting: str) -> Non
 
 
 def test_outside_clients_reach_only_the_client_port_of_ready_nodes(tmp_path: Path) -> None:
-    outside = "--set=clientService.enabled=true,tls.extraDnsNames={coord.example.com}"
+    outside = "--set=clientService.type=LoadBalancer,tls.extraDnsNames={coord.example.com}"
     found = render(*REQUIRED, *values_from("tls:", tmp_path), outside)
     headless, balanced = (one["spec"] for one in found if one["kind"] == "Service")
     assert balanced == {
@@ -299,7 +303,7 @@ def test_an_api_server_accepts_the_manifests(api_server: ApiServer, tmp_path: Pa
     base = (*REQUIRED, *WORKER, "--set", "web.enabled=true", "--namespace", "strict")
     for options in (
         values_from("backup:", tmp_path),
-        (*values_from("worker:", tmp_path), "--set", "clientService.enabled=true"),
+        (*values_from("worker:", tmp_path), "--set", "clientService.type=LoadBalancer"),
         (*SHARED_BACKUPS, "--set", "maintenance=true,storage.className=ssd,worker.replicas=null"),
         ("--set", "tls.mode=none,replicas=1,podAnnotations.a=b,worker.env[0].name=A"),
     ):

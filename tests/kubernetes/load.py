@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,6 @@ from tests.kubernetes.ledger import MAX_PAUSE_S, Ledger
 from tests.support.sandbox import Terminal
 
 _PROGRAMS = '"$PYTHONPATH"/tests/kubernetes'
-_ENDPOINTS = ",".join(f"coord-{n}.coord.default.svc.cluster.local:7400" for n in range(3))
 
 
 class Load:
@@ -33,12 +33,13 @@ class Load:
         self._host.run(
             "kubectl create secret generic writer --from-file=admin=cluster/admin.credentials"
         )
+        (endpoints,) = re.findall(r"coord-0\S+:7400", self._host.run("helm get notes coord"))
         container = {
             "name": "writer",
             "image": image,
             "args": ["python", "writer.py", "pod"],
             "env": [
-                {"name": "COORD_ENDPOINTS", "value": _ENDPOINTS},
+                {"name": "COORD_ENDPOINTS", "value": endpoints},
                 {"name": "COORD_CREDENTIALS", "value": "/etc/writer/admin"},
             ],
             "resources": {"requests": {"cpu": "200m"}},

@@ -37,7 +37,7 @@ WORKER_PODS = "--selector app.kubernetes.io/component=worker"
 
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Terminal]:
-    (plant,) = [one for one in MUTANTS if one.name == "ready-before-its-peers-reach-it"]
+    (plant,) = [one for one in MUTANTS if one.name == "a-node-is-ready-before-its-peers-reach-it"]
     with lab((plant.path, plant.old, plant.new)) as host:
         yield host
 
@@ -151,7 +151,7 @@ def install(host: Terminal) -> None:
 
 def connect_from_outside(host: Terminal) -> None:
     """The test takes the part of a cloud's controller, which assigns the address."""
-    host.run(PAGE.block("clientService.enabled"))
+    host.run(PAGE.block("clientService.type"))
     status = json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": LOAD_BALANCER}]}}})
     host.run(f"kubectl patch service coord-client --subresource status --patch '{status}'")
     host.until(f"iptables-save | grep --quiet '{LOAD_BALANCER}.*KUBE-EXT'")

@@ -29,10 +29,10 @@ tls:
   # With cert-manager: further names for every node's certificate, such as that of clientService.
   extraDnsNames: []
 
-# The Service RELEASE-client, on port 7400, for clients outside the Kubernetes cluster.
+# The Service RELEASE-client, on port 7400.
 clientService:
-  enabled: false
-  type: LoadBalancer
+  # LoadBalancer or NodePort admits clients from outside the Kubernetes cluster.
+  type: ClusterIP
   # For example, your provider's annotation for an internal load balancer.
   annotations: {}
   loadBalancerSourceRanges: []

@@ -26,10 +26,10 @@ app.kubernetes.io/component: {{ last . }}
 {{- range $i := until (int .Values.replicas) }}{{ if $i }} {{ end }}{{ $.Release.Name }}-{{ $i }}{{ end }}
 {{- end }}
 
+{{/* After a quick rollout, a client's DNS cache can have an old address for every node. The Service's address stays. */}}
 {{- define "coord.endpoints" -}}
-{{- range $i, $node := splitList " " (include "coord.nodes" .) }}
-{{- if $i }},{{ end }}{{ $node }}.{{ include "coord.domain" $ }}:7400
-{{- end }}
+{{- range splitList " " (include "coord.nodes" .) }}{{ . }}.{{ include "coord.domain" $ }}:7400,{{ end }}
+{{- .Release.Name }}-client.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:7400
 {{- end }}
 
 {{/* The configuration that all nodes share. The StatefulSet adds node_id and tls_dir. */}}

@@ -16,6 +16,7 @@ spec:
     - node.coord.internal
     - {{ . }}.{{ include "coord.domain" $ }}
     - {{ include "coord.domain" $ }}
+    - {{ $.Release.Name }}-client.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
     {{- include "coord.items" $.Values.tls.extraDnsNames | indent 4 }}
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}

@@ -15,12 +15,12 @@ spec:
     - {name: peer, port: 7500, appProtocol: tcp}
     - {name: http, port: 7600, appProtocol: tcp}
 {{- $clients := .Values.clientService | default dict }}
-{{- if $clients.enabled }}
-{{- $type := $clients.type | default "LoadBalancer" }}
+{{- $type := $clients.type | default "ClusterIP" }}
 {{- if and (eq .Values.tls.mode "none") (ne $type "ClusterIP") }}
-{{- fail "clientService would give full access to everyone who can reach it, because tls.mode is none. Enable TLS, or set clientService.type=ClusterIP" }}
+{{- fail "clientService would give full access to everyone who can reach it, because tls.mode is none. Enable TLS, or keep clientService.type=ClusterIP" }}
 {{- end }}
 ---
+# An address that does not change with the pods, and leads to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,4 +38,3 @@ spec:
   selector: {{- include "coord.selector" (list . "node") | nindent 4 }}
   ports:
     - {name: client, port: 7400, appProtocol: tcp}
-{{- end }}
