@@ -42,7 +42,7 @@ eval "$ACTION"
 def clone(tmp_path: Path) -> Path:
     files = {".gitignore": "/out/", "app.py": "x = 1", "docs/guide.md": PAGE, "pkg/data.md": PAGE}
     files |= {"docs/operations/install.md": PAGE, "docs/operations/deploy.md": PAGE}
-    setups = "setup-coding-agents", "setup-local-model"
+    setups = "setup-coding-agents", "setup-local-model", "test-kubernetes"
     for name in ("test", "mutate", "check-model", "lib/test-newest", *setups):
         files[f"scripts/{name}"] = STAND_IN
     for name in ("scripts/test-release", "scripts/lib/code_digest.py"):
