@@ -94,6 +94,22 @@ def test_bedrock_and_litellm_report_the_lifetime_of_a_cache() -> None:
         assert micro_usd("claude-sonnet-4-5", usage) == 300 + 210 + 1_200 + 1_500
 
 
+def test_other_forms_of_bedrocks_usage() -> None:
+    plain = {"inputTokens": 100, "outputTokens": 100, "totalTokens": 1_100}
+    converse = {"cacheReadInputTokens": 700, "cacheWriteInputTokens": 200}
+    nova = {"cacheReadInputTokenCount": 700, "cacheWriteInputTokenCount": 200}
+    for usage in SimpleNamespace(**plain, **converse), plain | nova, plain | converse | nova:
+        assert describe(usage, "claude-sonnet-4-5", "") == describe(CLAUDE, "claude-sonnet-4-5", "")
+
+
+@pytest.mark.slow
+def test_the_usage_of_pydantic_ai_keeps_its_price_as_json() -> None:
+    kind = pytest.importorskip("pydantic_ai.usage").RequestUsage
+    adapter = pytest.importorskip("pydantic").TypeAdapter(kind)
+    as_json = adapter.dump_python(kind(**PLAIN, input_text_tokens=1_000), mode="json")
+    assert (as_json["input_text_tokens"], micro_usd("gpt-5", as_json)) == (1_000, 2_250)
+
+
 ACP = {"cachedReadTokens": 700, "cachedWriteTokens": 200, "thoughtTokens": 60, "totalTokens": 1_100}
 
 

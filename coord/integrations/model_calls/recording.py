@@ -151,8 +151,9 @@ def _price(
 
 def _unknown_in(reported: object) -> list[str]:
     usage = usage_in(reported)
-    # Pydantic AI has many more counts, but its input and output always include them.
-    return [] if is_priced_by_pydantic_ai(usage) else unknown_counts(usage)
+    # Pydantic AI has many more counts, but its input and output always include them. Only its
+    # usage has this field, also after a step has returned it as JSON.
+    return unknown_counts(usage) if field(usage, "cache_audio_read_tokens") is None else []
 
 
 def is_priced_by_pydantic_ai(usage: object) -> bool:

@@ -22,13 +22,14 @@ _GEMINI_OUTPUT: Final = (
     "thoughts_token_count",
     "total_output_tokens",
 )
-# JSON in camel case has at least one of these.
-_CAMEL_CASE: Final = (
-    "inputTokens",
-    "outputTokens",
-    "totalTokens",
-    "promptTokenCount",
-    "totalTokenCount",
+# Bedrock reports these for Amazon Nova, in addition to its usual names or instead of them.
+_NOVA_NAMES: Final = {
+    "cache_read_input_token_count": "cache_read_input_tokens",
+    "cache_write_input_token_count": "cache_write_input_tokens",
+}
+# A usage in camel case has at least one of these.
+_CAMEL_CASE: Final = frozenset(
+    ["inputTokens", "outputTokens", "totalTokens", "promptTokenCount", "totalTokenCount"]
 )
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _COUNT: Final = re.compile(r"(?!_|max_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
@@ -116,7 +117,7 @@ _KNOWN: Final = frozenset(
         *("input_tokens", "output_tokens", "prompt_tokens", "completion_tokens"),
         *("total_tokens", "total_token_count", "total_tool_use_tokens", "initial_input_tokens"),
         "prompt_cache_miss_tokens",  # DeepSeek's name for the rest of the input
-        *("cache_read_input_token_count", "cache_write_input_token_count"),  # Bedrock's repeats
+        *_NOVA_NAMES,
     ]
 )
 
@@ -165,8 +166,11 @@ def _names_in(usage: object) -> list[str]:
 
 
 def _normalized(usage: object) -> object:
-    is_camel_case = isinstance(usage, Mapping) and any(field(usage, one) for one in _CAMEL_CASE)
-    return in_snake_case(usage) if is_camel_case else usage
+    names = _names_in(usage)
+    if _CAMEL_CASE.isdisjoint(names):
+        return usage
+    fields = in_snake_case({name: field(usage, name) for name in names})
+    return {new: fields[old] for old, new in _NOVA_NAMES.items() if old in fields} | fields
 
 
 def _parts_of(reported: object) -> tuple[int, int, int]:
