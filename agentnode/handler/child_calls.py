@@ -362,8 +362,9 @@ class ChildCall(Generic[R]):
             return False
 
     def _is_abandoned(self, failure: _Failure) -> bool:
-        parent_id, is_task = self._run.held.claim.task_id, isinstance(failure, TaskFailedError)
-        return is_cancelled_by_parent(failure.last_error, parent_id, is_whole=is_task)
+        parent_id = self._run.held.claim.task_id
+        is_workflow = isinstance(failure, WorkflowFailedError)
+        return is_cancelled_by_parent(failure.last_error, parent_id, is_workflow=is_workflow)
 
     async def _revived(self, failure: Exception) -> bool:
         """Retry a task that was cancelled only because an earlier attempt of this parent no longer

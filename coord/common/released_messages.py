@@ -183,8 +183,15 @@ def _unquoted(found: re.Match[str] | None) -> str:
 # A handler's error is one text, and so are a heartbeat's `stop_error` and a recorded failure. The
 # runs that an error names are only candidates: callers check them against the state.
 
+
+class _OwnReason(str):
+    """The reason with which a worker cancels a run, as opposed to the same words from a user."""
+
+    __slots__ = ()
+
+
 STILL_RUNNING: Final = "still running: "
-ABANDONED: Final = "its parent has cancelled the call"
+ABANDONED: Final[str] = _OwnReason("its parent has cancelled the call")
 DELETED: Final = "deleted with its queue"  # in every error that refuses a task a lost result
 ITEM_DELETED: Final = f"its item was {DELETED}"
 
@@ -194,11 +201,18 @@ def running_work(stop_error: str) -> str | None:
     return stop_error.removeprefix(STILL_RUNNING) if stop_error.startswith(STILL_RUNNING) else None
 
 
-def is_cancelled_by_parent(error: str, parent_id: str, *, is_whole: bool) -> bool:
-    """Return whether a child was cancelled only because its parent no longer needed it. Without
-    `is_whole`, the error may quote that reason, as a workflow's does."""
-    reasons = (ABANDONED, f"its parent {parent_id} was cancelled")
-    return error in reasons if is_whole else any(one in error for one in reasons)
+def is_cancelled_by_parent(error: str, parent_id: str, *, is_workflow: bool) -> bool:
+    """Return whether a child was cancelled only because its parent no longer needed it."""
+    start = "cancelled: " if is_workflow else ""
+    return error in (start + ABANDONED, f"{start}its parent {parent_id} was cancelled")
+
+
+def as_free_text(reason: str) -> str:
+    """Return the reason for a cancellation, in quotes if a worker or a node would otherwise take it
+    for one of its own."""
+    is_users = isinstance(reason, str) and not isinstance(reason, _OwnReason)
+    own = rf"{ABANDONED}|its parent t\d+ was cancelled|{SUPERSEDED}(, so .*)?"
+    return f'"{reason}"' if is_users and re.fullmatch(own, reason) else reason
 
 
 def lost_input(error: str) -> tuple[bool, bool]:

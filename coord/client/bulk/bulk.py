@@ -21,6 +21,7 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.types import TaskState
 from coord.client.workflow_types import WorkflowState
 from coord.client.workflows.convert import search_messages
+from coord.common.released_messages import as_free_text
 from coord.pb import bulk_pb2 as pb
 from coord.pb import common_pb2
 
@@ -149,7 +150,7 @@ class Bulk:
             "action": search.action,
             "ids": ids,
             "revision": search.revision,
-            "reason": reason,
+            "reason": as_free_text(reason),
         }
 
         def for_tasks(header: common_pb2.RequestHeader) -> pb.BulkTasksRequest:

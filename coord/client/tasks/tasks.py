@@ -71,7 +71,7 @@ from coord.client.types import (
     takes_task_options,
 )
 from coord.client.values import data_of
-from coord.common.released_messages import lead_in
+from coord.common.released_messages import as_free_text, lead_in
 from coord.common.tracing.active import active_tracer
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
@@ -440,7 +440,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         stale."""
 
         def build(header: common_pb2.RequestHeader) -> pb.CancelTaskRequest:
-            return pb.CancelTaskRequest(header=header, task_id=task_id, reason=reason)
+            return pb.CancelTaskRequest(header=header, task_id=task_id, reason=as_free_text(reason))
 
         return TaskState((await self._core.write(CANCEL_TASK, build, timeout_ms)).state)
 

@@ -17,6 +17,7 @@ from coord.client.workflows.convert import (
     fact_messages,
 )
 from coord.client.workflows.stored import StoredDefinitions
+from coord.common.released_messages import as_free_text
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 
@@ -54,7 +55,7 @@ class Controls(StoredDefinitions):
         """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
         10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
         is done."""
-        control = pb.WORKFLOW_CONTROL_CANCEL
+        control, reason = pb.WORKFLOW_CONTROL_CANCEL, as_free_text(reason)
         return await self._control(workflow_id, control, reason, to_ms(grace_ms), timeout_ms)
 
     async def skip(

@@ -14,6 +14,8 @@ from coord.common import released_messages as released
 from coord.common.causes import REPORTED, Lead, ReturnCause
 from coord.core.tasks import causes
 from coord.core.tasks.causes import Cause
+from coord.core.workflows.queries.reasons import reason_text
+from coord.core.workflows.state.records import Why
 
 ROOT = Path(__file__).parents[3]
 CHANGED = "the replay differs from the journal: "
@@ -106,8 +108,16 @@ def test_a_phrase_that_is_written_elsewhere_is_unchanged(path: str) -> None:
 
 def test_a_cancelled_parent_keeps_its_words() -> None:
     error = causes._SHOWN[Cause.PARENT_CANCELLED].format(7)
-    assert released.is_cancelled_by_parent(error, "t7", is_whole=True)
-    assert not released.is_cancelled_by_parent(f"{error} by Ann", "t7", is_whole=True)
+    of_workflow = reason_text((Why.ASKED, error))
+    for text, is_workflow in (error, False), (of_workflow, True):
+        assert released.is_cancelled_by_parent(text, "t7", is_workflow=is_workflow)
+        assert not released.is_cancelled_by_parent(f"{text} by Ann", "t7", is_workflow=is_workflow)
+
+
+def test_only_a_reason_that_would_be_misread_is_quoted() -> None:
+    assert released.error_cause(released.as_free_text(released.SUPERSEDED)) == REPORTED
+    for reason in released.ABANDONED, "its parent t7 was cancelled by Ann", "":
+        assert released.as_free_text(reason) == reason
 
 
 @pytest.mark.parametrize(

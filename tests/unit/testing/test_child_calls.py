@@ -12,7 +12,7 @@ from uuid import UUID
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, as_completed, gather
-from coord.client import DeadlineError, TaskFailedError, TaskState, WorkflowFailedError
+from coord.client import DeadlineError, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agentnode import FakeClient, running_worker
 from tests.support.waiting import eventually
@@ -200,6 +200,34 @@ async def test_a_retried_parent_retries_the_child_that_was_cancelled_with_it(clu
     await parent.cancel()
     await cluster.client.tasks.retry(parent.task_id)
     assert await parent.result() == Receipt("ann", 5)
+
+
+@pytest.mark.parametrize("how", ["task", "workflow", "bulk"])
+@pytest.mark.parametrize(
+    "reason",
+    [
+        "its parent has cancelled the call",
+        "its parent {} was cancelled",
+        "its parent {} was cancelled by Ann",
+    ],
+)
+async def test_no_reason_brings_back_a_child_that_a_user_has_cancelled(cluster, how, reason):
+    client, parent = cluster.client, await one_payment.submit(how == "workflow")
+    await cluster.advance(1)
+    (child,) = (await parent.info()).relatives.children
+    reason = reason.format(parent.task_id)
+    if how == "bulk":
+        await client.bulk.run(
+            await client.bulk.count("cancel", TaskFilter(type=pay.name)), reason=reason
+        )
+    else:
+        await (client.workflows if child.is_workflow else client.tasks).cancel(child.id, reason)
+    with pytest.raises(TaskFailedError, match=reason):
+        await parent.result()
+    await client.tasks.retry(parent.task_id)
+    with pytest.raises(TaskFailedError, match=reason):
+        await parent.result()
+    assert log == []
 
 
 @agent.task(retry=Retry(1))
