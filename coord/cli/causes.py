@@ -30,7 +30,12 @@ from coord.client.tasks.parked import (
 )
 from coord.common import released_messages
 from coord.common.advice import cited, command_line, in_quotes
-from coord.common.causes import NOT_CAUSED_BY_CODE, ReturnCause, keep_condition
+from coord.common.causes import (
+    NOT_CAUSED_BY_CODE,
+    RERUN_AFTER_LOST_LOCK,
+    ReturnCause,
+    keep_condition,
+)
 
 _MAX_CONSEQUENCES: Final = 12
 _REMOVE_REPEATABLE: Final = "other runs may then repeat it too, so remove that option afterwards"
@@ -74,8 +79,7 @@ async def _of_failure(client: Client, run: AnyRun, depth: int) -> Cause:
         facts = {"failed first": failure.summary, "called by": _callers(failure.path)}
     for command in failure.reruns:
         advice += (
-            f";\nonce it is parked for its lost lock, {in_quotes(command)} takes the lock again"
-            " and repeats the block's steps"
+            f";\nonce it is parked for its lost lock, {in_quotes(command)} {RERUN_AFTER_LOST_LOCK}"
         )
     is_of_command = released_messages.exception_types(failure.error) == ["CommandFailedError"]
     if failure.commands and not failure.outcome and is_of_command:

@@ -67,6 +67,10 @@ OF_REPLAY: Final = frozenset(
 )
 """A run that is parked for one of these waits for any other worker, or for `coord task resolve`."""
 
+RERUN_AFTER_LOST_LOCK: Final = (
+    "takes the lock again and repeats the steps of all branches since the block began"
+)
+
 REPORTED: Final = "REPORTED"
 """The error cause of a task whose `last_error` is free text, such as a worker's or a user's."""
 
@@ -106,7 +110,7 @@ def remedy_for(task_id: str, cause: str) -> str:
     again."""
     rerun = cited("coord task resolve", task_id, ("--rerun", True))
     if cause == ReturnCause.LOST_LOCK:
-        return f"{rerun} takes the lock again and repeats the block"
+        return f"{rerun} {RERUN_AFTER_LOST_LOCK}"
     if cause == ReturnCause.REPEATABLE_EFFECT:
         return f"it resumes with {rerun}"
     if keeping_helps(cause):

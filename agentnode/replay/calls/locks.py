@@ -52,8 +52,8 @@ _RELEASED: Final = (
     " close that with contextlib.aclosing. Otherwise check what the block has done. "
 )
 _RERUN: Final = (
-    "Then take the lock again and repeat the block's steps with {rerun}, or cancel the task."
-    " --keep does not help"
+    "Then take the lock again with {rerun}, which repeats the steps of all branches since the block"
+    " began, or cancel the task. --keep does not help"
 )
 _OUTDATED: Final = (
     "{call} would get the outcome of entry {entry}, which is from before its block had lock"

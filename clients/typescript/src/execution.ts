@@ -436,8 +436,9 @@ export class Execution implements Owner {
     // The cluster and the command line recognize the beginning of this text.
     const reason =
       `the run no longer holds lock "${block.name}", and another holder may have changed what it read under it, so it ` +
-      "cannot continue inside that block. Check what the block has done so far. Then take the lock again and repeat " +
-      `the block's steps with \`coord task resolve ${this.claim.taskId} --rerun\`, or cancel the task`;
+      "cannot continue inside that block. Check what the block has done so far. Then take the lock again with " +
+      `\`coord task resolve ${this.claim.taskId} --rerun\`, which repeats the steps of all branches since the block ` +
+      "began, or cancel the task";
     return from ? { reason, from } : { reason };
   }
 

@@ -13,6 +13,7 @@ from coord.client.diagnosis.releases import pinned_notice
 from coord.client.runs.locks import lock_entry
 from coord.client.tasks.parked import for_each
 from coord.common.advice import cited
+from coord.common.causes import RERUN_AFTER_LOST_LOCK
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -43,7 +44,7 @@ def lost_lock_text(task_id: str) -> str:
 
 def _remedy(task_id: str) -> str:
     rerun = cited("coord task resolve", task_id, ("--rerun", True))
-    return f"{rerun} takes the lock again and repeats the block's steps."
+    return f"{rerun} {RERUN_AFTER_LOST_LOCK}."
 
 
 async def step_retry_notice(client: Client, change: RunChange, start: int) -> str:

@@ -151,6 +151,7 @@ async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
     summary = (await client.tasks.explain(first)).summary
     assert summary.startswith(f"Task {first}: it is parked because the run no longer holds lock")
     assert "with --keep or --rerun" not in summary
+    assert "repeats the steps of all branches" in summary
     assert "earlier code" not in await run(f"coord task explain {first}")
     [worker] = await client.workers.list()
     said = await run(f"coord worker explain {worker.session_id}")
