@@ -28,6 +28,7 @@ class Words:
     arguments: list[str] = field(default_factory=list)
     places: list[tuple[str, int]] = field(default_factory=list)
     lacks_value: bool = False
+    swallowed: tuple[str, str | None] | None = None  # an option whose value is another option
 
     @property
     def separator_at(self) -> int:
@@ -43,6 +44,10 @@ class WordsCommand(TyperCommand):
         """Move the arguments after a `--` if the parser would mistake one for an option."""
         params = self.get_params(ctx)
         words = ctx.meta[_KEY] = _divide(args, params)
+        if words.swallowed and not ctx.resilient_parsing:
+            name, value = words.swallowed
+            joined = f"{name}{'=' * name.startswith('--')}{value}"
+            ctx.fail(f"{name} needs a value before {value}; if that is its value, write {joined}")
         if any(one.required for one in params if one.param_type_name == "argument") and any(
             map(_NEGATIVE_NUMBER.fullmatch, words.arguments)
         ):
@@ -89,6 +94,7 @@ def _divide(args: list[str], params: list[Any]) -> Words:
     """Divide words as the parser does, except that a negative number is an argument."""
     options = [one for one in params if one.param_type_name == "option"]
     valued = {name for one in options if not (one.is_flag or one.count) for name in one.opts}
+    long_names = {name for one in options for name in one.opts if name.startswith("--")}
     words, rest = Words(), iter(args)
     for word in rest:
         if word == "--":
@@ -99,6 +105,8 @@ def _divide(args: list[str], params: list[Any]) -> Words:
         else:
             name, needs_value = _option_in(word, valued)
             value = next(rest, None) if needs_value else None
+            if value in long_names:  # as after an unset variable in `--reason $WHY --dry-run`
+                words.swallowed = name, value
             words.places.append((name, len(words.arguments)))
             words.options += [word] if value is None else [word, value]
             words.lacks_value = needs_value and value is None

@@ -98,3 +98,10 @@ def test_a_second_lock_name_is_not_a_program(cli, monkeypatch):
     monkeypatch.setattr(_Group, "lock_all", _Group.lock, raising=False)
     cli.client.replies["locks.lock"] = FAILURE
     assert cli("lock", "acquire", "a", "b", "--shared", "--", "echo").err == f"error: {FAILURE}\n"
+
+
+def test_an_option_is_not_taken_for_the_value_of_another(cli, parsed):
+    refused = cli("task", "bulk", "delete", "--queue", "q", "--reason", "--dry-run", "--yes")
+    assert refused.code == 2
+    assert "--reason needs a value before --dry-run" in refused.err
+    assert parsed("task", "cancel", "t1", "--reason=--output")["reason"] == "--output"
