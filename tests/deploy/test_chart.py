@@ -262,6 +262,11 @@ def test_outside_clients_reach_only_the_client_port_of_ready_nodes(tmp_path: Pat
     }
     names = [one["spec"]["dnsNames"][-1] for one in found if one["kind"] == "Certificate"]
     assert names == ["coord.example.com"] * 3
+    options = "clientService.loadBalancerSourceRanges={192.0.2.0/24}"
+    options = "--set", f"{options},clientService.externalTrafficPolicy=Local"
+    for found, count in (render(*REQUIRED, *options), 0), (render(*REQUIRED, *options, outside), 2):
+        spec = [one["spec"] for one in found if one["kind"] == "Service"][1]
+        assert len(spec.keys() - balanced.keys()) == count  # a ClusterIP Service must have neither
     with pytest.raises(AssertionError, match="full access to everyone"):
         render(*REQUIRED, outside, "--set=tls.mode=none")
 

@@ -3,7 +3,8 @@
 set -euo pipefail
 tools=$1 here=$PWD machine=10.244.0.1 records=10.244.0.2
 
-# Nothing outside the sandbox's folder may change.
+# Nothing may change outside the sandbox's folder and /tmp, where SeaweedFS puts its sockets.
+mount --bind /tmp /tmp
 mount --bind "$here" "$here"
 cd "$here"
 mkdir lib logs etc etc/cni cni
@@ -30,6 +31,7 @@ hostname machine
 
 start() { # LOG COMMAND...
   "${@:2}" &>"logs/$1" &
+  echo $! >"etc/$1.pid"
 }
 
 # The network. It has no default route.
@@ -130,7 +132,7 @@ unknown='template ANY ANY {
 printf 'cluster.local:53 {\nbind %s\nkubernetes {\nkubeconfig %s test\nttl 30\n}\n}\n.:53 {\nbind %s\n%s\n}\n' \
   $records "$KUBECONFIG" $records "$unknown" >etc/dns
 start dns coredns -conf etc/dns
-# Entries of real caches expire at different moments. Different lifetimes make that reproducible.
+# Different lifetimes spread the moments at which the caches learn a new address.
 for cache in 3=30 4=30 5=3 6=20 7=10; do
   dns "10.244.0.${cache%=*}" "cache ${cache#*=}"$'\n'"forward . $records"
 done

@@ -15,7 +15,7 @@ from tests.support.debian import BASE_IMAGE, unpack
 from tests.support.old_build import NEW, RELEASES
 from tests.support.sandbox import PATH, Terminal, sandbox
 
-TOOLS = ROOT / ".venv/kubernetes"
+TOOLS = (ROOT / ".venv/kubernetes").resolve()
 MACHINE, LOAD_BALANCER = "10.244.0.1", "192.0.2.80"
 REGISTRY = "registry.example.com"
 LAST_RELEASE = list(RELEASES)[-1]
@@ -85,11 +85,16 @@ def lab(plant: tuple[str, str, str]) -> Iterator[Terminal]:
             "PYTHONPYCACHEPREFIX": f"{folder}/bytecode",
         }
         _prepare_files(folder, *plant)
-        host.run(f"bash clone/tests/kubernetes/boot.sh '{TOOLS}'")
-        host.run(_BUILD)
-        host.until("kubectl wait node/machine --for condition=Ready --timeout 1s")
-        host.until("kubectl get serviceaccount default")
-        _create_volumes(host)
+        host.prefix = [*host.prefix, "timeout", "900"]
+        try:
+            host.run(f"bash clone/tests/kubernetes/boot.sh '{TOOLS}'")
+            host.run(_BUILD)
+            host.until("kubectl wait node/machine --for condition=Ready --timeout 1s")
+            host.until("kubectl get serviceaccount default")
+            _create_volumes(host)
+        except AssertionError:
+            host.run("tail --lines 20 logs/* || true")
+            raise
         yield host
     assert _kernel_settings() == settings
 

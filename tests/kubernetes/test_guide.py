@@ -51,7 +51,8 @@ def host(machine: Terminal, request: pytest.FixtureRequest) -> Iterator[Terminal
     host.run("ln -s ../clone/deploy")
     yield host
     host.run(
-        "kubectl get pods,pvc --output wide\n"
+        "kubectl get pods,pvc --output wide; kubectl get events | tail; tail *.log || true\n"
+        "kubectl uncordon machine\n"
         "kubectl logs --selector app.kubernetes.io/name=coord --prefix --tail 30 || true\n"
         "cat *.pid | xargs --no-run-if-empty kill || true\n"
         "helm uninstall coord --ignore-not-found\n"
@@ -101,9 +102,10 @@ def test_an_upgrade_from_the_last_release(host: Terminal) -> None:
     add_workers(host, "agent:0", "--set worker.replicas=2")
     assert versions(host) == {LAST_RELEASE}
     load = Load(host)
-    load.start_in_a_pod(f"{REGISTRY}/agent:0")
-    host.run("ln -sfn ../clone/deploy; coord leader transfer coord-1")
+    load.start_in_a_pod(f"{REGISTRY}/agent:1")
+    host.run("ln -sfn ../clone/deploy")
     with load.during("upgrade"):
+        prepare_the_worst_rollout(host)
         host.run(f"{UPGRADE}\n{ROLLED_OUT}")
         connect_from_outside(host)
         host.run(f"{UPGRADE} --set worker.image={REGISTRY}/agent:1\n{WORKERS_READY}")
@@ -113,8 +115,8 @@ def test_an_upgrade_from_the_last_release(host: Terminal) -> None:
         scale_the_workers(host)
     assert load.long_pauses() == {}
 
-    host.run("coord leader transfer coord-1")
     with load.during("planted"):
+        prepare_the_worst_rollout(host)
         host.run(f"{UPGRADE} --set image.tag=planted\n{ROLLED_OUT}")
     assert list(load.long_pauses()) == ["planted, pod"]
     load.stop()
@@ -144,8 +146,8 @@ def test_certificates_like_those_of_cert_manager(host: Terminal) -> None:
 def install(host: Terminal) -> None:
     host.run(PAGE.block("helm install"))
     # The forwarding outlives the script, so its output must not go to the test's pipes.
-    host.run(f"exec &>doctor\n{PAGE.block('port-forward')}echo $! >forwarding.pid")
-    assert "ok       quorum" in host.run("cat doctor")
+    host.run(f"exec &>doctor.log\n{PAGE.block('port-forward')}echo $! >forwarding.pid")
+    assert "ok       quorum" in host.run("cat doctor.log")
     host.variables["COORD_ENDPOINTS"] = "127.0.0.1:7400"
 
 
@@ -266,15 +268,25 @@ def start_s3(host: Terminal) -> None:
 
 def curl(host: Terminal, name: str, path: str, options: str = "") -> str:
     address = host.run("kubectl get service coord-web --output jsonpath={.spec.clusterIP}")
+    host.until(f"iptables-save | grep --quiet '{address}.*KUBE-SVC'")
     route = f"--connect-to ::{address}:7700"
     return host.run(f"curl --silent --fail {route} {options} http://{name}{path}")
 
 
-def change_a_setting(host: Terminal) -> None:
-    """The leader has the shortest DNS cache, so it is the first to reach the restarted coord-2.
-    It is restarted next, and the cluster then depends on the cache of coord-0."""
+def prepare_the_worst_rollout(host: Terminal) -> None:
+    """coord-1 has the shortest DNS cache, so it is the first to reach the restarted coord-2. It
+    leads and is restarted next. The cluster then depends on coord-0, whose cache gets a fresh entry
+    with the old address here."""
     host.run("coord leader transfer coord-1")
+    log, reloaded = "../logs/dns-10.244.0.4", "Reloading complete"
+    host.run(f": >{log}; kill -USR1 $(cat ../etc/dns-10.244.0.4.pid)")
+    host.until(f"grep --quiet --text '{reloaded}' {log}")
+    host.run("kubectl exec coord-0 -- getent hosts coord-2.coord.default.svc.cluster.local")
+
+
+def change_a_setting(host: Terminal) -> None:
     before = pods(host)
+    prepare_the_worst_rollout(host)
     host.run(PAGE.block("config.log_level"))
     assert not pods(host).items() & before.items()
     assert 'log_level = "debug"' in host.run(

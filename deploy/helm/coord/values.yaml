@@ -36,6 +36,8 @@ clientService:
   # For example, your provider's annotation for an internal load balancer.
   annotations: {}
   loadBalancerSourceRanges: []
+  # Local keeps the clients' addresses, so that networkPolicy.clients can match them.
+  externalTrafficPolicy: ""
 
 # Node settings, which override the chart's. See docs/reference/configuration.md.
 config: {}
@@ -126,6 +128,7 @@ worker:
   # With workspaces, also request ephemeral-storage: 1Gi for each slot, and some for caches.
   resources:
     requests: {cpu: 250m, memory: 256Mi}
+  # The nodes' other pod settings, from serviceAccountName to extraVolumeMounts, also work here.
   nodeSelector: {}
   tolerations: []
 
@@ -149,6 +152,7 @@ web:
   args: []
   resources:
     requests: {cpu: 100m, memory: 256Mi}
+  # The nodes' other pod settings, from serviceAccountName to extraVolumeMounts, also work here.
   nodeSelector: {}
   tolerations: []
 

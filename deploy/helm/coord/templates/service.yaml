@@ -32,8 +32,11 @@ metadata:
   {{- end }}
 spec:
   type: {{ $type }}
-  {{- with $clients.loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{ toJson . }}
+  {{- if and $clients.loadBalancerSourceRanges (eq $type "LoadBalancer") }}
+  loadBalancerSourceRanges: {{ toJson $clients.loadBalancerSourceRanges }}
+  {{- end }}
+  {{- if and $clients.externalTrafficPolicy (ne $type "ClusterIP") }}
+  externalTrafficPolicy: {{ $clients.externalTrafficPolicy }}
   {{- end }}
   selector: {{- include "coord.selector" (list . "node") | nindent 4 }}
   ports:
