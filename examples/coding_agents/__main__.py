@@ -7,21 +7,23 @@ import argparse
 import asyncio
 import json
 import os
+import subprocess
 import sys
 import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from agentnode import OutputChunk, TaskCancelledError, TaskFailedError
+from agentnode import OutputChunk, TaskFailedError
 from coord.client import Client, FailedPreconditionError, LimitBudget, NotFoundError, TaskApproval
 from examples.coding_agents import sample
+from examples.coding_agents.checks import problems
 from examples.coding_agents.jobs import Job, agent, run_job
 from examples.coding_agents.proxy import BUDGET
 from examples.playground import playground
 from examples.terminal import show
 
 WORKER = "examples.coding_agents.jobs"
-KEYS = ("ANTHROPIC_API_KEY", "OPENAI_API_KEY")
+EXPLAIN_EVERY_S = 5.0
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:
@@ -39,30 +41,61 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     own = options.repository, options.jobs, options.agent, options.test
     if any(own) and not (all(own) and all(options.jobs)):
         parser.error("pass a repository, at least one job, --agent and --test, or none of them")
-    if options.repository and not any(map(os.getenv, KEYS)):
-        parser.error(f"set {' or '.join(KEYS)} for the agent's model")
     if options.budget < 1:
         parser.error("--budget must be at least 1")
     if options.repository and os.path.exists(options.repository):
         options.repository = os.path.abspath(options.repository)
+    if options.repository:
+        for problem in problems(options.agent, options.repository, options.branch):
+            parser.exit(2, f"error: {problem}\n")
     return options
 
 
-async def follow(task_id: str) -> bool:
+async def follow(client: Client, task_id: str) -> bool:
     """Print a job's output and its outcome. Return whether it was merged."""
     handle, line = run_job.handle(task_id), ""
-    async for event in handle.stream():
-        if isinstance(event, OutputChunk):
-            *complete, line = (line + event.value).split("\n")
-            for one in complete:
-                show(f"{task_id}  {one}")
+    async with asyncio.TaskGroup() as tasks:
+        explaining = tasks.create_task(explain_changes(client, task_id))
+        async for event in handle.stream():
+            if isinstance(event, OutputChunk):
+                *complete, line = (line + event.value).split("\n")
+                for one in complete:
+                    show(f"{task_id}  {one}")
+        explaining.cancel()
     try:
         commit = (await handle.result()).commit
-    except (TaskFailedError, TaskCancelledError) as error:
-        show(f"{task_id}  not merged: {error}")
+    except TaskFailedError as error:
+        cause = "cancelled" if error.state == "CANCELLED" else error.last_error
+        show(f"{task_id}  not merged: {cause}")
+        show(f"{task_id}  {await asyncio.to_thread(save_files, task_id)}")
         return False
     show(f"{task_id}  merged as {commit}" if commit else f"{task_id}  has changed nothing")
     return commit is not None
+
+
+async def explain_changes(client: Client, task_id: str) -> None:
+    """Print what a job is doing whenever that changes, such as that it waits for the budget."""
+    shown = None
+    while True:
+        await asyncio.sleep(EXPLAIN_EVERY_S)
+        found, task = await client.tasks.explain(task_id), await client.tasks.get(task_id)
+        # The summary itself contains times, so it changes constantly.
+        if (found.reasons, task.last_error) != shown and not task.finished:
+            shown = found.reasons, task.last_error
+            error = "" if task.last_error in found.summary else f" Last error: {task.last_error}"
+            show(f"{task_id}  {found.summary}{error}")
+
+
+def save_files(task_id: str) -> str:
+    """Copy a job's workspace out of the temporary cluster, and say where it is."""
+    folder = tempfile.mkdtemp(prefix=f"coding-agents-{task_id}-")
+    command = [sys.executable, "-m", "coord.cli", "task", "files", task_id, folder]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        with suppress(OSError):
+            os.rmdir(folder)
+        return f"no files were saved: {done.stderr.strip()}"
+    return f"its checkout is saved in {folder}/repo"
 
 
 async def watch_approvals(client: Client, *, approves: bool) -> None:
@@ -85,11 +118,11 @@ async def watch_approvals(client: Client, *, approves: bool) -> None:
 async def run(options: argparse.Namespace) -> bool:
     async with agent.connect() as client:
         await client.limits.set(BUDGET, budget=LimitBudget(options.budget, hard=True))
-        terms = options.repository, options.test, options.branch, options.agent, options.review
+        terms = options.repository, options.test, options.agent, options.branch, options.review
         handles = [await run_job.submit(Job(prompt, *terms)) for prompt in options.jobs]
         async with asyncio.TaskGroup() as tasks:
             watcher = tasks.create_task(watch_approvals(client, approves=options.yes))
-            merged = await asyncio.gather(*[follow(one.task_id) for one in handles])
+            merged = await asyncio.gather(*[follow(client, one.task_id) for one in handles])
             watcher.cancel()
         spent = (await client.limits.get(BUDGET)).spent
         print(f"merged {sum(merged)} of {len(merged)} jobs into {options.branch}: {spent} tokens")

@@ -5,8 +5,13 @@ follow the task to any worker. Each turn is a step that starts the agent and sto
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import re
+import shutil
+import tempfile
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,11 +29,17 @@ from examples.coding_agents.process import CACHES
 from examples.coding_agents.turns import Turn, take_turn
 
 MAX_REPAIRS = 3
+MAX_CONTINUATIONS = 3
 TEST_MINUTES = 10
 INTERRUPTED = (
     "This call was approved before, and its turn was interrupted. The workspace is as it was before"
     " the call, but the call may have had effects elsewhere."
 )
+NO_INPUT = (
+    "The agent has reported neither input nor diffs for this call. An approval permits any call"
+    " with this title, whatever it does."
+)
+MARKER = "(<{7}|>{7}) "  # begins or ends a merge conflict
 
 agent = Agent(queue="coding-agents", strict=True)
 
@@ -38,8 +49,8 @@ class Job:
     prompt: str
     repository: str
     test: str  # the shell command that must pass
+    agent: str  # a name that process.py knows, or the command of any ACP agent
     branch: str = "coding-agents"  # receives the change, and starts from the default branch
-    agent: str = "scripted"  # a name that process.py knows, or the command of any ACP agent
     review: bool = False  # whether to wait for a person's prompt after each answer
 
 
@@ -54,29 +65,32 @@ class Problem:
     """Why a change was not merged, as a prompt for the agent."""
 
     prompt: str
-    is_new_conflict: bool = False
+    is_agents_fault: bool = True  # unlike a new conflict, or a person's further prompt
 
 
 # A lost worker uses up an attempt, and a conversation can last for days.
 @agent.task(durable_output=True, retry=Retry(20, backoff_max_ms=minutes(1)))
 async def run_job(ctx: Context, job: Job) -> Outcome:
+    # `...` stands for the patterns that a workspace ignores by default.
     async with ctx.workspace(ignore=[..., *CACHES]) as root:
         start = await ctx.step(check_out, ctx, root, job)
         turn, prompt, repairs = Turn(), job.prompt, 0
         while True:
             while prompt:
                 turn = await converse(ctx, root, job, turn, prompt)
-                prompt = await next_prompt(ctx, job)
-            result = await ctx.step(commit, ctx, root, job)
+                prompt = await next_prompt(ctx, waits=job.review)
+            result = await ctx.step(commit, ctx, root, job, start)
             if result == start:
                 return Outcome(turn.answer, None)
             if not isinstance(result, Problem):
                 async with ctx.lock(f"merge/{job.repository}/{job.branch}"):
-                    result = await ctx.step(merge, ctx, root, job)
+                    result = await merge(ctx, root, job)
             if not isinstance(result, Problem):
                 return Outcome(turn.answer, result)
             # The lock is free during a repair, which may wait days for an approval.
-            prompt, repairs = result.prompt, repairs + (not result.is_new_conflict)
+            prompt = result.prompt
+            if result.is_agents_fault:  # in a busy fleet, a job can meet any number of conflicts
+                repairs += 1
             if repairs > MAX_REPAIRS:
                 raise PermanentError(f"not merged after {MAX_REPAIRS} repairs. {prompt}")
 
@@ -84,9 +98,18 @@ async def run_job(ctx: Context, job: Job) -> Outcome:
 async def converse(ctx: Context, root: Path, job: Job, turn: Turn, prompt: str) -> Turn:
     """Take turns until the agent answers without asking to use a tool."""
     turn = await ctx.step(take_turn, ctx, root, job.agent, turn, prompt)
-    interruptions = 0
-    while turn.wants:
-        request = {"call": turn.wants} | ({"warning": INTERRUPTED} if interruptions else {})
+    interruptions = continuations = 0
+    while turn.wants or turn.is_cut_off:
+        if not turn.wants:
+            if (continuations := continuations + 1) > MAX_CONTINUATIONS:
+                raise PermanentError(f"the answer was cut off {continuations} times: split the job")
+            prompt = "Your answer was cut off at a limit. Continue, in smaller pieces."
+            turn = await ctx.step(take_turn, ctx, root, job.agent, turn, prompt)
+            continue
+        warnings = [INTERRUPTED] if interruptions else []
+        if not (turn.wants.get("raw_input") or turn.wants.get("diffs")):
+            warnings.append(NO_INPUT)
+        request = {"call": turn.wants} | ({"warning": " ".join(warnings)} if warnings else {})
         try:
             # The task suspends here: it has no worker, and the agent has no process.
             call = (await ctx.approve("tool", request))["call"]
@@ -100,16 +123,20 @@ async def converse(ctx: Context, root: Path, job: Job, turn: Turn, prompt: str) 
         except UnfinishedSideEffectError:
             interruptions += 1
             continue
-        interruptions = 0
+        interruptions = continuations = 0
     return turn
 
 
-async def next_prompt(ctx: Context, job: Job) -> str:
+async def next_prompt(ctx: Context, *, waits: bool) -> str:
     """Return a person's next prompt. An empty one means that the change may be merged."""
     try:
-        return await ctx.wait("prompt", returns=str, timeout_ms=None if job.review else 0)
+        sent = await ctx.wait("prompt", returns=bytes, timeout_ms=None if waits else 0)
     except WaitTimeoutError:
         return ""
+    with suppress(ValueError):
+        if isinstance(value := json.loads(sent), str | None):
+            return value or ""
+    return sent.decode(errors="replace")  # any other value, such as 42, counts as text
 
 
 async def check_out(ctx: Context, root: Path, job: Job) -> str:
@@ -127,11 +154,11 @@ async def check_out(ctx: Context, root: Path, job: Job) -> str:
     return await git(ctx, root, "rev-parse", "HEAD")
 
 
-async def commit(ctx: Context, root: Path, job: Job) -> str | Problem:
+async def commit(ctx: Context, root: Path, job: Job, start: str) -> str | Problem:
     """Commit the agent's work, and return the commit."""
     await git(ctx, root, "add", "--all")
-    if marked := await git(ctx, root, "diff", "--cached", "--name-only", "-G^(<{7}|>{7}) "):
-        return Problem(f"Resolve the merge conflicts that remain in:\n{marked}")
+    if marked := await files_with_new_markers(ctx, root, await branch_tip(ctx, root, job) or start):
+        return Problem("\n".join(["Resolve the merge conflicts that remain in:", *marked]))
     is_merging = (root / "repo/.git/MERGE_HEAD").exists()
     if is_merging or await git(ctx, root, "status", "--porcelain"):
         message = "--no-edit" if is_merging else f"--message={job.prompt}"
@@ -139,9 +166,28 @@ async def commit(ctx: Context, root: Path, job: Job) -> str | Problem:
     return await git(ctx, root, "rev-parse", "HEAD")
 
 
+async def files_with_new_markers(ctx: Context, root: Path, base: str) -> list[str]:
+    """Return the files that have gained a conflict marker since `base`, committed or staged."""
+    plain = "--unified=0", "--no-prefix", "--no-color", "--no-ext-diff"
+    diff = await git(ctx, root, "diff", "--cached", *plain, f"-G^{MARKER}", base, "--")
+    files = re.split(r"(?m)^\+\+\+ ", diff)[1:]  # each begins with a line that has its name
+    return [one.partition("\n")[0] for one in files if re.search(rf"\n\+{MARKER}", one)]
+
+
 async def merge(ctx: Context, root: Path, job: Job) -> str | Problem:
-    """Merge the branch's newest commit, test the result and push it. This is safe to repeat, and
-    git refuses the push if the branch has moved since the test."""
+    """Test and push the change, and return its commit. The caller holds the branch's lock."""
+    while True:
+        tested = await ctx.step(update_and_test, ctx, root, job)
+        if isinstance(tested, Problem):
+            return tested
+        if prompt := await next_prompt(ctx, waits=False):  # it was sent during the tests
+            return Problem(prompt, is_agents_fault=False)
+        if await ctx.step(push, ctx, root, job, tested):
+            return tested
+
+
+async def update_and_test(ctx: Context, root: Path, job: Job) -> str | Problem:
+    """Merge the branch's newest commit, and return the resulting commit if it passes the tests."""
     await git(ctx, root, "fetch", "origin")
     if tip := await branch_tip(ctx, root, job):
         try:
@@ -149,25 +195,37 @@ async def merge(ctx: Context, root: Path, job: Job) -> str | Problem:
         except GitError:
             if not (files := await git(ctx, root, "diff", "--name-only", "--diff-filter=U")):
                 raise
-            return Problem(f"Resolve the merge conflicts in:\n{files}", is_new_conflict=True)
+            return Problem(f"Resolve the merge conflicts in:\n{files}", is_agents_fault=False)
+    # A fresh clone lacks the agent's ignored files, and keeps what the tests write out of its work.
+    folder = Path(tempfile.mkdtemp())
     # The tests are the agent's code, so they get none of the worker's secrets either.
-    env = {"PATH": os.environ["PATH"], "HOME": str(root / "home")}
+    env = {"PATH": os.environ["PATH"], "HOME": str(folder)}
     try:
+        await git(ctx, root, "clone", ".", str(folder / "repo"))
         tests = await ctx.exec(
-            job.test, cwd=root / "repo", env=env, timeout_ms=minutes(TEST_MINUTES)
+            job.test, cwd=folder / "repo", env=env, timeout_ms=minutes(TEST_MINUTES)
         )
     except TimeoutError:
         return Problem(f"Fix the tests, which timed out after {TEST_MINUTES} minutes: {job.test}")
+    finally:
+        await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
     if tests.returncode:
-        return Problem(f"Fix the tests: {job.test}\n{(tests.stdout + tests.stderr)[-5_000:]}")
+        output = (tests.stdout + tests.stderr)[-5_000:]
+        return Problem(f"Fix the tests, which fail in a fresh clone: {job.test}\n{output}")
+    return await git(ctx, root, "rev-parse", "HEAD")
+
+
+async def push(ctx: Context, root: Path, job: Job, tested: str) -> bool:
+    """Push the commit. Return False if a push from outside the fleet came first."""
+    tip = await branch_tip(ctx, root, job)
     try:
-        await git(ctx, root, "push", "origin", f"HEAD:refs/heads/{job.branch}")
+        await git(ctx, root, "push", "origin", f"{tested}:refs/heads/{job.branch}")
     except GitError as error:
         await git(ctx, root, "fetch", "origin")
         if await branch_tip(ctx, root, job) != tip:
-            raise  # a push from outside the fleet came first, so the next attempt merges again
+            return False
         raise PermanentError(str(error)) from None
-    return await git(ctx, root, "rev-parse", "HEAD")
+    return True
 
 
 async def branch_tip(ctx: Context, root: Path, job: Job) -> str:

@@ -9,7 +9,7 @@ import asyncio
 import contextvars
 import os
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -50,8 +50,11 @@ class Proxy:
 
 
 @asynccontextmanager
-async def model_proxy(tasks: asyncio.TaskGroup) -> AsyncIterator[Proxy]:
-    """Serve one turn. The requests run in `tasks`, so that a spent budget can interrupt it."""
+async def model_proxy(
+    tasks: asyncio.TaskGroup, report: Callable[[str], None]
+) -> AsyncIterator[Proxy]:
+    """Serve one turn. The requests run in `tasks`, so that a spent budget can interrupt it.
+    `report` gets the error of each request, or "" if it has succeeded."""
     key, step = secrets.token_urlsafe(), contextvars.copy_context()
 
     async def app(scope: Scope, receive: Receive, send: Send) -> None:
@@ -67,7 +70,7 @@ async def model_proxy(tasks: asyncio.TaskGroup) -> AsyncIterator[Proxy]:
             body = await request.json()
         except (ValueError, ClientDisconnect):
             return await _error(400, "the body is not JSON")(scope, receive, send)
-        forwarding = tasks.create_task(_forward(request, body, send), context=step.copy())
+        forwarding = tasks.create_task(_forward(request, body, send, report), context=step.copy())
         try:
             await receive()  # returns when the response is complete, or the agent has hung up
         finally:
@@ -77,7 +80,9 @@ async def model_proxy(tasks: asyncio.TaskGroup) -> AsyncIterator[Proxy]:
         yield Proxy(url, key)
 
 
-async def _forward(request: Request, body: object, send: Send) -> None:
+async def _forward(
+    request: Request, body: object, send: Send, report: Callable[[str], None]
+) -> None:
     client, path = ROUTES[request.scope["path"]]
     features = {name: one for name, one in request.headers.items() if name == "anthropic-beta"}
     try:
@@ -91,9 +96,11 @@ async def _forward(request: Request, body: object, send: Send) -> None:
     except (anthropic.APIStatusError, openai.APIStatusError) as error:
         reply = error.response  # the agent knows what to do, such as to wait or to compact
     except (anthropic.APIConnectionError, openai.APIConnectionError):
-        unreachable = _error(502, f"cannot connect to {client.base_url}")
-        await unreachable(request.scope, request.receive, send)
+        report(message := f"cannot connect to {client.base_url}")
+        await _error(502, message)(request.scope, request.receive, send)
         return
+    if not path.endswith("/count_tokens"):  # agents manage without it
+        report(f"{client.base_url} has answered {reply.status_code}" if reply.is_error else "")
     async with aclosing(reply):
         kept = [name for name in ("content-type", "retry-after") if name in reply.headers]
         headers = [(name.encode(), reply.headers[name].encode()) for name in kept]

@@ -29,6 +29,7 @@ class Turn:
     session_id: str = ""
     answer: str = ""
     wants: Call | None = None  # the tool call at which the agent was stopped
+    is_cut_off: bool = False  # whether the agent has stopped at a limit, such as that of tokens
 
 
 async def take_turn(
@@ -39,7 +40,7 @@ async def take_turn(
         # If the process or a model request fails, the group interrupts the conversation.
         async with (
             asyncio.TaskGroup() as tasks,
-            model_proxy(tasks) as proxy,
+            model_proxy(tasks, client.note_model_error) as proxy,
             agent_process(ctx, tasks, agent, root, proxy) as (stdin, stdout),
             acp.connect_to_agent(client, stdin, stdout) as connection,
         ):
@@ -47,7 +48,11 @@ async def take_turn(
                 session_id = await client.open_session(connection, str(root / "repo"), previous)
             return await client.send(connection, session_id, previous.number + 1, prompt)
     except BaseExceptionGroup as group:
+        # A TaskGroup wraps its errors. coord needs the first one itself, to tell from its type
+        # whether to retry, to fail or to wait for the budget.
         error = group.exceptions[0]
+    if client.model_error and isinstance(error, acp.RequestError):
+        error = ConnectionError(f"{client.model_error}, and the agent has given up: {error}")
     if client.approved and isinstance(error, Exception) and not isinstance(error, PermanentError):
         # The approval is still unused, so a retry needs no new one.
         raise SideEffectNotDoneError(f"the turn failed before the call: {error!r}") from error
@@ -59,6 +64,7 @@ class Client:
 
     def __init__(self, ctx: Context, approved: Call | None) -> None:
         self.approved = approved
+        self.model_error = ""  # why the latest model request has failed, if it has
         self._ctx = ctx
         self._is_loading = True
         self._text = ""  # the replayed history, and then the answer
@@ -67,6 +73,11 @@ class Client:
 
     def on_connect(self, connection: acp.Agent) -> None:
         self._connection = connection
+
+    def note_model_error(self, error: str) -> None:
+        if error and error != self.model_error:  # an agent may retry in silence for minutes
+            self._show(f"({error})\n")
+        self.model_error = error
 
     async def open_session(self, connection: acp.Agent, cwd: str, previous: Turn) -> str:
         offered = (await connection.initialize(acp.PROTOCOL_VERSION)).agent_capabilities
@@ -81,7 +92,10 @@ class Client:
             raise PermanentError(f"{lost}: {error} {error.data or ''}") from error
         # An agent replays the history while it loads. Some accept a damaged one without an error.
         _, found, after = self._text.rpartition(_label(previous.number))
-        ending = "" if previous.wants else _without_spaces(previous.answer)[-40:]
+        # The last 40 characters show that the answer was saved to its end. An agent need not
+        # save an answer that was interrupted.
+        is_interrupted = previous.wants or previous.is_cut_off
+        ending = "" if is_interrupted else _without_spaces(previous.answer)[-40:]
         if not found or ending not in _without_spaces(after):
             raise PermanentError(f"{lost}: turn {previous.number} is missing or incomplete")
         return previous.session_id
@@ -91,10 +105,11 @@ class Client:
         self._show(f"> {prompt}\n")
         text = schema.TextContentBlock(type="text", text=f"{prompt}\n\n{_label(number)}")
         reason = (await connection.prompt(session_id=session_id, prompt=[text])).stop_reason
-        if reason != "end_turn" and not self._wants:
+        is_cut_off = reason in ("max_tokens", "max_turn_requests")
+        if not (reason == "end_turn" or is_cut_off or self._wants):
             raise PermanentError(f"the agent has stopped before it finished: {reason}")
         self._show("\n" if self._text else "")
-        return Turn(number, session_id, self._text, self._wants)
+        return Turn(number, session_id, self._text, self._wants, is_cut_off)
 
     async def session_update(self, session_id: str, update: Any, **_: Any) -> None:
         match update:

@@ -2,6 +2,10 @@
 
 import asyncio
 import json
+import os
+import shutil
+import socket
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -14,12 +18,13 @@ from starlette.responses import Response
 from agentnode import OutputChunk, PermanentError, SideEffectNotDoneError, TaskFailedError
 from coord.cli.exits import CommandError
 from coord.testing import LocalCluster
+from examples.coding_agents import __main__ as command
 from examples.coding_agents import jobs, proxy, turns
-from examples.coding_agents.__main__ import parse
 from examples.coding_agents.serving import serving
 from examples.coding_agents.turns import Client, Turn
+from tests.e2e.coding_agents.test_scripted_agent import PLANTED
 from tests.support.pages import Page, Shell
-from tests.support.repositories import git, new_repository
+from tests.support.repositories import ROOT, git, new_repository
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -143,7 +148,8 @@ async def post(to: proxy.Proxy, status: int, path="/v1/responses", key=None) -> 
 
 
 async def test_the_proxy_forwards_only_the_turns_model_requests(provider):
-    async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks) as one:
+    errors = []
+    async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks, errors.append) as one:
         assert (await post(one, 200, key="other")).status_code == 401
         assert (await post(one, 200, path="/v1/files")).status_code == 404
         assert provider.requests == 0
@@ -151,6 +157,7 @@ async def test_the_proxy_forwards_only_the_turns_model_requests(provider):
             reply = await post(one, status)
             assert (reply.status_code, reply.text) == (status, "reply")
             assert reply.headers["retry-after"] == "7"
+        assert [error.rpartition(" ")[2] for error in errors] == ["", "429"]
         abandoned = tasks.create_task(post(one, 0))
         await eventually(lambda: provider.requests == 3)
         abandoned.cancel()
@@ -159,7 +166,7 @@ async def test_the_proxy_forwards_only_the_turns_model_requests(provider):
 
 async def test_a_rejected_key_ends_the_turn_and_is_not_quoted(provider):
     with pytest.raises(ExceptionGroup) as caught:
-        async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks) as one:
+        async with asyncio.TaskGroup() as tasks, proxy.model_proxy(tasks, print) as one:
             await post(one, 401)
     assert caught.group_contains(PermanentError, match="rejected the worker's API key")
     assert "real-key" not in str(caught.value.exceptions[0])
@@ -170,6 +177,30 @@ def origin(tmp_path, monkeypatch) -> Path:
     monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path / "disk"))
     monkeypatch.setenv("HOME", str(tmp_path))
     return new_repository(tmp_path / "origin")
+
+
+def job_in(origin: Path, test: str, **more) -> jobs.Job:
+    return jobs.Job("Work", str(origin), test, agent="scripted", **more)
+
+
+def use_commands(monkeypatch, origin: Path, *commands: str) -> Callable[[], list[str]]:
+    """Replace each turn by the next shell command. Return a function that lists the prompts."""
+    log = origin.with_name("prompts")
+
+    async def take_turn(ctx, root, agent, previous: Turn, prompt: str, approved=None) -> Turn:
+        with log.open("a") as file:
+            print(json.dumps(prompt), file=file)
+        await ctx.exec(commands[min(previous.number, len(commands) - 1)], cwd=root / "repo")
+        return Turn(previous.number + 1, "s", "Done.")
+
+    monkeypatch.setattr(jobs, "take_turn", take_turn)
+    return lambda: [json.loads(line) for line in log.read_text().splitlines()]
+
+
+async def outcome_of(job: jobs.Job) -> jobs.Outcome:
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        return await (await jobs.run_job.submit(job)).result()
 
 
 def use_agent(monkeypatch, content: str, wants=None) -> None:
@@ -192,7 +223,7 @@ async def test_a_broken_change_is_never_merged(origin, monkeypatch, content, tes
     use_agent(monkeypatch, content)
     async with LocalCluster() as cluster:
         cluster.work(jobs.agent)
-        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), test))
+        handle = await jobs.run_job.submit(job_in(origin, test))
         with pytest.raises(TaskFailedError, match=f"not merged after 3 repairs.*{words}"):
             await handle.result()
         output = [one.value async for one in handle.stream() if isinstance(one, OutputChunk)]
@@ -200,11 +231,105 @@ async def test_a_broken_change_is_never_merged(origin, monkeypatch, content, tes
     git(origin, "branch", "coding-agents")  # which fails if it exists
 
 
+async def test_the_tests_see_only_the_commit_and_add_nothing_to_it(origin, monkeypatch):
+    prompts = use_commands(monkeypatch, origin, "touch lib; echo lib > .gitignore", "rm .gitignore")
+    await outcome_of(job_in(origin, "touch report; test -e lib"))
+    assert [one[:13] for one in prompts()] == ["Work", "Fix the tests"]
+    git(origin, "checkout", "coding-agents")
+    assert sorted(os.listdir(origin)) == [".git", "lib"]
+
+
+async def test_only_added_conflict_markers_prevent_a_merge(origin, monkeypatch):
+    (origin / "old").write_text("<<<<<<< HEAD\nkept\n")
+    git(origin, "add", ".")
+    git(origin, "commit", "-m", "Add a marker")
+    commits = "echo '>>>>>>> theirs' > new && git add . && git commit --no-gpg-sign -m Mine"
+    prompts = use_commands(monkeypatch, origin, commits, "echo kept | tee old new")
+    assert (await outcome_of(job_in(origin, "true"))).commit
+    assert prompts() == ["Work", "Resolve the merge conflicts that remain in:\nnew"]
+
+
+@pytest.mark.parametrize(("value", "prompt"), [(b'"More"', "More"), (b"4.20", "4.20")])
+async def test_a_prompt_during_the_tests_precedes_the_push(origin, monkeypatch, value, prompt):
+    prompts = use_commands(monkeypatch, origin, "touch first", "touch second")
+    began, sent = origin.with_name("began"), origin.with_name("sent")
+    test = f"touch {began}; until [ -e {sent} ]; do sleep 0.05; done"
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(job_in(origin, test))
+        await eventually(began.exists)
+        await cluster.client.tasks.signal(handle.task_id, "prompt", value)
+        sent.touch()
+        git(origin, "cat-file", "-e", f"{(await handle.result()).commit}:second")
+    assert prompts() == ["Work", prompt]
+
+
+@pytest.mark.parametrize("cut_off", [3, 4])
+async def test_an_answer_that_is_cut_off_is_continued(origin, monkeypatch, cut_off):
+    async def take_turn(ctx, root, agent, previous: Turn, prompt: str, approved=None) -> Turn:
+        client, connection = connected()
+        reason = "max_tokens" if previous.number < cut_off else "end_turn"
+        connection.prompt.return_value.stop_reason = reason
+        return await client.send(connection, "s", previous.number + 1, prompt)
+
+    monkeypatch.setattr(jobs, "take_turn", take_turn)
+    if cut_off == 3:
+        assert await outcome_of(job_in(origin, "true")) == jobs.Outcome("", None)
+    else:
+        with pytest.raises(TaskFailedError, match="cut off 4 times"):
+            await outcome_of(job_in(origin, "true"))
+
+
+async def test_a_request_says_that_its_call_has_no_input(origin, monkeypatch):
+    use_agent(monkeypatch, "", wants=CALL | {"raw_input": {}})
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(job_in(origin, "true"))
+        asked = await cluster.client.tasks.approval_content(await handle.wait_for_approval("tool"))
+    assert "any call with this title" in asked["warning"]
+
+
+async def test_the_command_reports_why_a_job_waits(origin, monkeypatch, capsys):
+    monkeypatch.setattr(command, "EXPLAIN_EVERY_S", 0.05)
+    monkeypatch.setattr(command, "save_files", lambda _: "saved")  # it needs a real cluster
+    printed = []
+
+    def output() -> str:
+        printed.append(capsys.readouterr().out)
+        return "".join(printed)
+
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        model = type(proxy._openai)(base_url=url, api_key="real-key", max_retries=0)
+        monkeypatch.setitem(proxy.ROUTES, "/v1/chat/completions", (model, "/chat/completions"))
+        async with model, LocalCluster() as cluster:
+            handle = await jobs.run_job.submit(job_in(origin, "true"))
+            following = asyncio.create_task(command.follow(cluster.client, handle.task_id))
+            await eventually(lambda: "no worker" in output())
+            cluster.work(jobs.agent)
+            await eventually(lambda: f"ConnectionError: cannot connect to {url}" in output())
+            await cluster.client.tasks.cancel(handle.task_id)
+            assert not await following
+    assert f"not merged: cancelled\n{handle.task_id}  saved" in output()
+
+
+def test_a_job_must_name_its_agent():
+    with pytest.raises(TypeError, match="agent"):
+        jobs.Job("Work", "repository", "true")
+
+
+@pytest.mark.parametrize("bug", PLANTED)
+def test_a_planted_bug_matches_the_source(bug):
+    _, name, old, _ = PLANTED[bug]
+    assert (ROOT / "examples/coding_agents" / name).read_text().count(old) == 1
+
+
 async def test_a_job_without_a_change_merges_nothing(origin, monkeypatch):
     use_agent(monkeypatch, "")
     async with LocalCluster() as cluster:
         cluster.work(jobs.agent)
-        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), "false"))
+        handle = await jobs.run_job.submit(job_in(origin, "false"))
         assert await handle.result() == jobs.Outcome("Done.", None)
 
 
@@ -218,7 +343,7 @@ async def test_a_push_from_outside_is_merged_and_tested_too(origin, tmp_path, mo
     )
     async with LocalCluster() as cluster:
         cluster.work(jobs.agent)
-        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), test))
+        handle = await jobs.run_job.submit(job_in(origin, test))
         git(origin, "merge-base", "--is-ancestor", "outside", (await handle.result()).commit)
     tested = (tmp_path / "tested").read_text().splitlines()
     assert (tested.count("Work"), tested.count("Outside")) == (2, 1)
@@ -232,7 +357,7 @@ async def test_a_wrong_target_is_not_retried(origin, monkeypatch, folder, branch
     use_agent(monkeypatch, "text\n")
     async with LocalCluster() as cluster:
         cluster.work(jobs.agent)
-        job = jobs.Job("Work", str(origin.with_name(folder)), "true", branch)
+        job = job_in(origin.with_name(folder), "true", branch=branch)
         handle = await jobs.run_job.submit(job)
         with pytest.raises(TaskFailedError, match=f"(?s){words}"):
             await handle.result()
@@ -249,7 +374,7 @@ async def test_an_agent_that_fails_after_its_call_is_not_repeated(origin, monkey
     monkeypatch.setattr(jobs, "take_turn", take_turn)
     async with LocalCluster() as cluster:
         cluster.work(jobs.agent)
-        handle = await jobs.run_job.submit(jobs.Job("Work", str(origin), "true"))
+        handle = await jobs.run_job.submit(job_in(origin, "true"))
         await handle.wait_for_approval("tool")
         await handle.decide("tool")
         again = await cluster.client.tasks.approval_content(await handle.wait_for_approval("tool"))
@@ -266,9 +391,14 @@ async def test_the_guides_commands(origin, monkeypatch):
         shell = Shell(cluster.client.endpoints)
         await shell.run(page.block("run_job").replace("git@example.com:shop.git", str(origin)))
         handle = jobs.run_job.handle(shell.variables["task"])
-        await handle.wait_for_approval("tool")
+        shell.variables["request"] = str((await handle.wait_for_approval("tool")).request_id)
+        await shell.run(page.block("task reject").splitlines()[-1])
+        shell.variables["folder"] = str(origin.with_name("saved"))
+        await shell.run(page.block("task files"))
+        shell.variables["request"] = str((await handle.wait_for_approval("tool")).request_id)
+        assert "raw_input" in await shell.run(page.block("task reject").rpartition("coord")[0])
         *lines, follow = page.block("task pause").splitlines()
-        assert "raw_input" in await shell.run("\n".join(lines))
+        await shell.run("\n".join(lines))
         with pytest.raises(CommandError, match="is cancelled"):
             await shell.run(follow)
 
@@ -278,13 +408,25 @@ async def test_the_guides_commands(origin, monkeypatch):
     [
         ("repo job --agent codex", "pass a repository, at least one job, --agent and --test"),
         ("--agent codex", "pass a repository"),
-        ("repo job --agent codex --test true", "set ANTHROPIC_API_KEY or OPENAI_API_KEY"),
+        ("origin job --agent codex --test true", "set OPENAI_API_KEY for"),
+        ("origin job --agent claude --test true", "-g @agentclientprotocol/claude-agent-acp"),
+        ("origin job --agent mine --test true", "mine is not on PATH"),
+        ("origin job --agent git --test true --branch main", "main is checked out"),
+        ("origin job --agent git --test true --branch a..b", "not a valid branch name"),
+        ("empty job --agent git --test true", "has no commits"),
+        ("missing job --agent git --test true", "cannot read the repository"),
         ("--budget 0", "at least 1"),
     ],
 )
-def test_bad_arguments(arguments, words, capsys, monkeypatch):
-    for name in "ANTHROPIC_API_KEY", "OPENAI_API_KEY":
-        monkeypatch.delenv(name, raising=False)
+def test_bad_arguments(arguments, words, origin, capsys, monkeypatch):
+    git(origin.parent, "init", "empty")
+    (programs := origin.with_name("bin")).mkdir()
+    (programs / "git").symlink_to(shutil.which("git"))
+    monkeypatch.chdir(origin.parent)
+    monkeypatch.setenv("PATH", str(programs))
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "key")
+    monkeypatch.delenv("OPENAI_API_KEY", raising=False)
+    assert command.parse(["origin", "job", "--agent=git", "--test=true"]).repository == str(origin)
     with pytest.raises(SystemExit):
-        parse(arguments.split())
-    assert words in capsys.readouterr().err
+        command.parse(arguments.split())
+    assert words in capsys.readouterr().err.splitlines()[-1]

@@ -218,7 +218,7 @@ async def open_lab(folder: Path, agent: str, nodes: int, source: Path = ROOT) ->
             "OPENAI_BASE_URL": f"{url}/v1",
             "OPENAI_API_KEY": REAL_KEY,
         }
-        options = ["--slots", "4", "--lease-ttl-ms", "10000"]
+        options = ["--slots", "4", "--lease-ttl-ms", "20000"]  # longer than a slow election
         lab.fleet = Fleet("examples.coding_agents.jobs", options, folder, environment)
         stack.callback(lab.fleet.stop)
         lab.client = await stack.enter_async_context(Client(lab.cluster.endpoints))

@@ -3,8 +3,10 @@
 import os
 import re
 import shutil
+import tempfile
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
@@ -15,7 +17,7 @@ from examples.playground import playground
 from tests.e2e.coding_agents import trials
 from tests.e2e.coding_agents.lab import open_lab
 from tests.e2e.coding_agents.ledger import REAL_KEY, Served
-from tests.support.repositories import ROOT
+from tests.support.repositories import ROOT, git, new_repository
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -61,6 +63,22 @@ def test_the_command_repairs_and_merges_a_sample_job(monkeypatch, capsys):
     output = capsys.readouterr().out
     assert re.search(r"(?s)> Add tips.*asks for approval.*> Fix the tests.*merged as", output)
     assert re.search(r"merged 1 of 1 jobs into coding-agents: [1-9]\d+ tokens", output)
+
+
+def test_the_command_saves_the_work_of_a_failed_job(monkeypatch, capsys, tmp_path):
+    def refusing_pushes(folder):
+        git(new_repository(folder), "checkout", "-b", "coding-agents")
+
+    monkeypatch.setattr(sample, "create_repository", refusing_pushes)
+    monkeypatch.setattr(sample, "PROMPTS", sample.PROMPTS[:1])
+    monkeypatch.setattr(sample, "TEST", "true")
+    monkeypatch.setattr(command, "playground", partial(playground, nodes=1))
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with patch.dict(os.environ):
+        assert command.main([]) == 1
+    saved = re.search(r"its checkout is saved in (.+)", output := capsys.readouterr().out)
+    assert saved, output
+    assert Path(saved[1], "tips.py").read_text() == "PERCENT = 15\n"
 
 
 # The rule that each bug breaks, its file, the correct text and the wrong one.
