@@ -111,8 +111,8 @@ async def test_the_health_check_is_a_shell_command_that_reports_readiness(tmp_pa
     async with await asyncio.start_server(answer, "127.0.0.1", port := free_port()):
         node = Container(tmp_path / "log", {"127.0.0.1:7600": f"127.0.0.1:{port}"})
         with pytest.raises(AssertionError, match="exited with 1"):
-            await node.run(["sh", "-c", command])
-        await node.run(["sh", "-c", command])
+            await asyncio.to_thread(node.run_blocking, ["sh", "-c", command])
+        await asyncio.to_thread(node.run_blocking, ["sh", "-c", command])
 
 
 def test_logs_are_bounded_and_clients_bypass_the_proxy_of_docker(tmp_path: Path) -> None:

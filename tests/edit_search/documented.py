@@ -106,7 +106,7 @@ class shop:
     "chat": _CHAT,
     "chat-agents": _CHAT,
     "production": _CHAT,
-    "costs": _OPENAI,
+    "costs": f"{_OPENAI}local = llm",
     "failed-runs": """
 import json
 async def ask_model(topic: str) -> str:
