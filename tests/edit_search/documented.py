@@ -29,6 +29,7 @@ LEFT_OUT = {
     "workflow.checkpoint": _NEEDS_A_WORKFLOW,
     "workspaces.try_fix": "it needs a snapshot, so it runs as a child of `repair`",
     "commands.count_words": "it has one command, whose real output it parses",
+    "jobs.run_job": "its steps return the turns of a real agent and the results of git",
     "desk.bank_event": "it only signals another task",
     "desk.reply": "it starts a workflow",
     "recommender.roll_out": "it reads the keys that the rest of its workflow writes",
