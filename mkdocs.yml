@@ -21,7 +21,14 @@ validation:
 
 nav:
   - Home: README.md
-  - From install to production:
+  - The store:
+      - guides/local-cluster.md
+      - guides/grpc.md
+      - guides/cli.md
+      - guides/chaos.md
+      - guides/client.md
+      - guides/coordination.md
+  - Durable agents:
       - guides/tutorial.md
       - guides/concepts.md
       - guides/agents.md
@@ -66,7 +73,6 @@ nav:
           - guides/mailboxes.md
           - guides/topics.md
           - guides/board.md
-          - guides/coordination.md
       - Routing and limits:
           - guides/scheduling.md
           - guides/rate-limits.md
@@ -77,11 +83,8 @@ nav:
           - guides/history.md
           - guides/middleware.md
       - Clients:
-          - guides/cli.md
-          - guides/client.md
           - guides/http.md
           - guides/typescript.md
-          - guides/grpc.md
           - guides/kafka.md
           - guides/notifications.md
           - guides/sql.md
