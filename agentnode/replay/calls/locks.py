@@ -1,10 +1,33 @@
 """The blocks of `ctx.lock` in one execution of a handler.
 
-A request for a lock is a durable call, but its release is not: no rule of replay judges it, and it
-takes no turn. One rule covers a replay instead. **No new call runs inside a block that does not
-hold its lock**, whether the lock was lost or an earlier execution has released it.
+A worker continues a task by running its handler again from the top. Each such *execution* first
+*replays* the calls whose outcomes are in the task's journal, and then makes *new* calls. A lock
+belongs to the task, so it outlasts an execution, and this module works out which locks the code
+holds at each point. Its terms:
 
-A release waits until the work of its block has stopped: see `agentnode.base.work.activity`."""
+- A *block* is one `async with ctx.lock(...)`. It is *open* from its request until the handler
+  leaves it, and *entered* once it is granted. The cluster knows it by its `number`.
+- A *branch* is an asyncio task or a thread of the handler. The blocks *around* a call are those
+  that its branch is in, or was started in.
+- A block is *passed on* if the asyncio task that entered it has ended while it is still open.
+- A block is *lost* if it was entered, the journal has no release for it, and the claim of this
+  execution has no fencing token for it: the lock has had another holder.
+- An *obstacle* is a block that is lost, or that an earlier execution has already released.
+- To *park* a run is to stop it until an operator decides. A *rerun* is one such decision.
+
+Three rules follow:
+
+1. **No new call runs inside a block that does not hold its lock.** `obstacle` finds such a block,
+   and `before_call` parks the run. This rule is needed because only the request for a lock is a
+   durable call. Replay does not compare releases with the journal, or put them in order.
+2. A block must not reuse an outcome from before its grant, because another holder may have changed
+   the data since. `outdated` checks that.
+3. A release is *deferred* if the task may still need the lock: after an exception, because a retry
+   would repeat the block, and during a replay that may yet park. It is sent before the next new
+   call, or when the run suspends. Every release also waits until the threads and commands of its
+   block have stopped: see `agentnode.base.work.activity`.
+
+docs/internals/replay.md#locks follows a retried step through a block."""
 
 from __future__ import annotations
 

@@ -1,4 +1,24 @@
-"""The exceptions that the calls of one run have raised, and what follows if one of them escapes."""
+"""The exceptions that the calls of one run have raised, and what follows if one of them escapes.
+
+When a step or a child task fails, the failure is recorded in the task's journal, and the handler
+gets an exception. A replay raises it again, so a handler that has caught it takes the same path.
+If the exception *escapes*, which means that the handler ends with it, the attempt fails. The next
+attempt should then repeat the call instead of replaying its failure. `Raised` remembers which
+journal entry each exception stands for, and writes the entries that bring this about. Its terms:
+
+- A *key* names a journal entry, here one that records a failure.
+- To *drop* a failure is to append an entry that makes later replays ignore it, so that its call
+  runs again. `dropping` builds that entry, and `retry` writes it when an attempt fails.
+- A *final* failure is never dropped, because the handler has already relied on it.
+- A *commitment* is a call that cannot be taken back, such as a side effect or a decision.
+- The handler has *acted on* a failed child if it made a commitment while it knew of the failure,
+  such as a refund in an `except` block. That child must stay failed. Any other child whose failure
+  escapes may be retried together with its parent.
+- An *origin* says where a call was made, and a *branch* is an asyncio task or a thread of the
+  handler: see `agentnode.replay.execution.branches`.
+
+The rule sets, `agentnode.replay.strict` and `agentnode.replay.default`, choose the failures to
+drop. Only the default rules use `with_children`, `note_commitment` and `lost_type`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The programs that the replay rules deliberately treat differently from a release.
 
 Each was right there only because its author was lucky: it cannot be told from a program that would
-pay twice, lose a call or act on another outcome. docs/operations/upgrading.md lists these rules."""
+pay twice, lose a call or act on another outcome. CHANGELOG.md lists these rules."""
 
 _STOPPED = {
     "a resume takes another path around a recorded effect or decision": (
