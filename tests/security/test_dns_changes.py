@@ -46,11 +46,11 @@ async def test_forwarding_does_not_wait_for_the_back_off_of_failed_lookups(
     async with misplaced_node("") as (dns, target), lone_forwarder() as forwarder:
         first = forwarder._channel(target)
         assert not await first.connect(0.01)
-        await eventually(lambda: first.is_stuck)
+        await eventually(lambda: first.is_stale)
         dns.ip = "127.0.0.1"
         assert await forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S)
         assert first.is_closed
-        assert not forwarder._channel(target).is_stuck
+        assert not forwarder._channel(target).is_stale
 
 
 async def test_forwarding_leaves_another_member_that_took_over_the_address(

@@ -19,9 +19,11 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
+import grpc.aio
 import httpx
 
 from coord.client import Client
+from coord.pb import cluster_pb2
 from tests.support.typescript import NODE, SDK
 
 OLD_ADDRESSES = ("black-hole", "no-route", "no-record")
@@ -93,6 +95,7 @@ class Pods:
             self.publish(name, *CACHES)
         for name in NODES:
             await self.until_ready(f"{self.addresses[name]}:7600")
+        await self.check_status()
 
     def publish(self, name: str, *caches: str) -> None:
         for cache in caches:
@@ -112,6 +115,15 @@ class Pods:
         asyncio.get_running_loop().call_later(5, self.publish, name, late)
         await self.until_ready(f"{self.addresses[name]}:7600")
         assert self.caches[late].known.get(name) == self.addresses[name], "ready too early"
+        await self.check_status()
+
+    async def check_status(self) -> None:
+        """Every node must report all others as reachable, on the first request."""
+        for name, address in self.addresses.items():
+            async with grpc.aio.insecure_channel(f"{address}:7400") as channel:
+                raw = await channel.unary_unary("/coord.v1.Cluster/Status")(b"", timeout=10)
+            members = cluster_pb2.StatusResponse.FromString(raw).members
+            assert [one.id for one in members if not one.reachable] == [], f"says {name}"
 
     async def until_ready(self, address: str) -> None:
         async with asyncio.timeout(90):

@@ -110,6 +110,7 @@ class _Channel:
         self._methods: dict[str, Any] = {}
         self._holders = 0
         self._retired = False
+        self._has_connected = False
         self._failing_since_s: float | None = None
         self.refused_since_s: float | None = None  # None again after each accepted call
         self.is_misdirected = False
@@ -142,8 +143,11 @@ class _Channel:
         return self._closing is not None
 
     @property
-    def is_stuck(self) -> bool:
-        """True if connecting has failed for so long that a new channel should try."""
+    def is_stale(self) -> bool:
+        """True if a new channel should try, because the connection has ended or connecting has
+        failed for a while. The node may have moved, and this one would try its old address."""
+        if self._has_connected:
+            return self._channel.get_state() is not grpc.ChannelConnectivity.READY
         since_s = self._failing_since_s
         return (
             since_s is not None
@@ -184,7 +188,7 @@ class _Channel:
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
             return False
-        self._failing_since_s = None
+        self._has_connected = True
         return True
 
     def start(self, path: str, raw: bytes, timeout_s: float, metadata: Any) -> Any:
@@ -336,7 +340,7 @@ class Forwarder:
         security = None if self._security is None else self._security.present()
         channel = self._channels.get(address)
         if channel is not None and (
-            channel.security is not security or channel.is_stuck or channel.is_misdirected
+            channel.security is not security or channel.is_stale or channel.is_misdirected
         ):
             self._retire(address)
             channel = None
@@ -350,8 +354,8 @@ class Forwarder:
         self._retired = [one for one in (*self._retired, channel) if not one.is_closed]
 
     def _reconnect_to_new_leader(self, leadership: LeaderView) -> None:
-        """Drop the connection from an earlier term. The leader may have moved since, and gRPC would
-        wait for a timeout at its old address before it resolves the name again."""
+        """Drop the connection from an earlier term. The leader may have moved since, and left it
+        open but silent."""
         if leadership.leader_id is not None and leadership.term != self._connected_term:
             self._connected_term = leadership.term
             if (address := leadership.leader_address()) in self._channels:

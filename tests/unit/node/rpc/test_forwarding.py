@@ -51,12 +51,13 @@ async def never(call: Call) -> bytes:
 
 
 @asynccontextmanager
-async def leader_that_ends_calls_with(code: grpc.StatusCode) -> AsyncIterator[str]:
-    """The address of a node that ends every call so, without a reason of ours."""
+async def leader_that_ends_calls_with(code: grpc.StatusCode | None) -> AsyncIterator[str]:
+    """The address of a node that ends every call so, without a reason of ours, or answers it."""
 
     async def do(_: bytes, context: Any) -> bytes:
-        await context.abort(code, "as it is")
-        return b""
+        if code is not None:
+            await context.abort(code, "as it is")
+        return b"done"
 
     server = grpc.aio.server()
     handlers = {"Do": grpc.unary_unary_rpc_method_handler(do)}
@@ -144,3 +145,21 @@ async def test_a_new_leader_is_called_at_its_present_address() -> None:
             ):
                 await forwarder(Method(PATH, never, needs=()), a_call(), "n2:7400")
             assert raised.value.code == code_in(code)
+
+
+async def test_a_node_that_has_moved_answers_the_first_question() -> None:
+    leadership = LeaderView(LocalReplicator("n1", ReplicatedStateMachine(ClusterClock())))
+    forwarder = Forwarder("n1", leadership)
+    channels = []
+
+    def connect(resolved, *arguments):
+        channels.append(aio_channel(resolved, *arguments))
+        return channels[-1]
+
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(forwarder.close)
+        for _ in range(2):
+            async with leader_that_ends_calls_with(None) as resolved:
+                with served_in_process("n2:7400", partial(connect, resolved)):
+                    assert await forwarder.ask("n2:7400", PATH, b"", 10) == b"done"
+            await channels[-1].wait_for_state_change(grpc.ChannelConnectivity.READY)
