@@ -19,6 +19,20 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
+# Former addresses. Each is a three-line page that links to the new place.
+not_in_nav: |
+  /guides/frameworks/model-clients.md
+  /internals/benchmarks.md
+  /internals/blobs.md
+  /internals/references.md
+  /internals/workspace-format.md
+  /operations/parked-runs.md
+  /operations/stored-data.md
+  /reference/bulk.md
+  /reference/coding-assistants.md
+  /reference/etcd-gateway.md
+  /reference/large-values.md
+
 nav:
   - Home: README.md
   - The store:
@@ -58,7 +72,6 @@ nav:
           - guides/chat.md
           - guides/chat-agents.md
           - guides/chat-front-ends.md
-          - guides/frameworks/model-clients.md
           - guides/frameworks/langgraph.md
           - guides/frameworks/pydantic-ai.md
           - guides/frameworks/openai-agents.md
@@ -103,7 +116,6 @@ nav:
       - operations/access-control.md
       - operations/isolation.md
       - operations/quotas.md
-      - operations/stored-data.md
       - operations/backup.md
       - operations/backup-forks.md
       - operations/performance.md
@@ -139,7 +151,6 @@ nav:
           - reference/cost-totals.md
           - reference/frameworks.md
           - reference/chat.md
-          - reference/coding-assistants.md
           - reference/testing.md
           - reference/worker.md
           - reference/process-changes.md
@@ -151,13 +162,11 @@ nav:
           - reference/topics.md
           - reference/mailboxes.md
           - reference/shared-state.md
-          - reference/large-values.md
           - reference/workspaces.md
           - reference/versions.md
           - reference/releases.md
           - reference/renames.md
           - reference/history.md
-          - reference/bulk.md
           - reference/tracing.md
       - Workflow definitions:
           - reference/workflow-functions.md
@@ -178,7 +187,6 @@ nav:
           - reference/causes.md
           - reference/metrics.md
           - reference/etcd.md
-          - reference/etcd-gateway.md
       - Nodes:
           - reference/configuration.md
           - reference/connections.md
@@ -199,7 +207,6 @@ nav:
           - contributing/testing.md
           - contributing/releasing.md
       - Profiles:
-          - internals/benchmarks.md
           - contributing/benchmark-scenarios.md
           - contributing/cpu-profile.md
           - contributing/memory.md
@@ -214,13 +221,10 @@ nav:
           - internals/membership.md
           - internals/model.md
           - internals/storage.md
-          - internals/references.md
           - internals/replay.md
-          - internals/workspace-format.md
           - internals/sealing.md
           - internals/values.md
           - internals/history.md
-          - internals/blobs.md
           - internals/workspaces.md
           - internals/restore.md
           - internals/streams.md

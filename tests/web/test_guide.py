@@ -22,9 +22,7 @@ pytestmark = [
 ]
 
 
-@pytest.mark.parametrize(
-    "name", ["guides/http.md", "reference/http.md", "reference/etcd-gateway.md"]
-)
+@pytest.mark.parametrize("name", ["guides/http.md", "reference/http.md", "reference/etcd.md"])
 async def test_the_snippets_print_what_their_comments_say(name: str) -> None:
     script = "".join(block for block in Page(name).blocks("bash") if "URL" in block)
     async with local_node() as node, served_web(node.address) as url:

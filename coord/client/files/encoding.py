@@ -1,4 +1,4 @@
-"""The bytes of a manifest, as described in docs/internals/workspace-format.md.
+"""The bytes of a manifest, as described in docs/internals/workspaces.md.
 
 Decoding trusts nothing: any client with access to a run can store any bytes."""
 

@@ -1,4 +1,4 @@
-"""Agents that call a model's client directly: docs/guides/frameworks/model-clients.md."""
+"""Agents that call a model's client directly: docs/guides/frameworks/others.md."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ async def test_the_guide_keeps_the_history_and_the_state_of_tools(cluster, monke
         return [json.dumps(answer).encode()]
 
     monkeypatch.setenv("GEMINI_API_KEY", "dummy")
-    guide = Page("guides/frameworks/model-clients.md").module()
+    guide = Page("guides/frameworks/others.md", "Chats and tools that keep state").module()
     guide.gemini, sent = gemini(call_tool, "ok")
     cluster.work(guide.agent)
     handle = await guide.sell_books.submit()

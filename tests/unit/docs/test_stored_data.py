@@ -60,7 +60,8 @@ EXPIRING = {
         cost_labels""",
 }
 
-ROWS = re.findall(r"^\| (.*) \|$", Page("operations/stored-data.md").text, re.MULTILINE)[2:]
+SECTION = Page("operations/quotas.md", "Data that stays until you delete it")
+ROWS = re.findall(r"^\| (.*) \|$", SECTION.text, re.MULTILINE)[2:]
 
 
 def test_every_table_is_listed_or_expires():

@@ -34,7 +34,7 @@ _VARIES: Final = (
 _CHAT: Final = (
     "{} adds messages to a Gemini chat, which a resumed run has lost. Create the chat inside the"
     " step with history=, and return its history and the state of its tools: see"
-    " docs/guides/frameworks/model-clients.md"
+    " docs/guides/frameworks/others.md"
 )
 _CHECKPOINT: Final = "a checkpoint"
 _EFFECT_HAPPENED: Final = (
