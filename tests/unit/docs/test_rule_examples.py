@@ -37,7 +37,7 @@ async def test_the_next_run_waits_for_the_cleanup(cluster, page):
     assert (await second.info()).attempt == 0
     for run in first, second:
         explained = await cluster.client.tasks.explain(run.task_id)
-        assert "STOPPING" in [one.reason for one in explained.blocked_by]
+        assert "STOPPING" in explained.reasons
     await cluster.advance(seconds=2)
     assert await state(second) is TaskState.COMPLETED
 
