@@ -87,7 +87,10 @@ class Cluster:
     """The nodes. Any of them accepts any call."""
 
     def __init__(self, endpoints: Sequence[str]) -> None:
-        options = [("grpc.max_reconnect_backoff_ms", 1_000)]
+        options = [
+            ("grpc.max_receive_message_length", 64 * 1024 * 1024),
+            ("grpc.max_reconnect_backoff_ms", 1_000),
+        ]
         self._channels = [grpc.insecure_channel(one, options) for one in endpoints]
         self._current = 0
 

@@ -1,30 +1,39 @@
-"""docs/guides/grpc.md and its worker, against a real cluster."""
+"""docs/guides/grpc.md and its workers, against a real cluster."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
+import grpc
 import pytest
 
 from coord.client import Client
-from coord.localcluster import LocalCluster
-from scripts.lib.gen_proto import COMPILER, ROOT
-from tests.support.grpc_stubs import NO_COMPILER, worker_environment
+from coord.localcluster import LocalCluster, free_base_port
+from scripts.lib.gen_proto import COMPILER
+from tests.support.faults import STEADY
+from tests.support.grpc_stubs import EXAMPLE, NO_COMPILER, copy_example, worker_environment
 from tests.support.pages import Page
+from tests.support.rpc import local_node
+from tests.support.typescript import NODE, SDK, needs_typescript
 from tests.support.waiting import eventually
 
 PAGE = Page("guides/grpc.md")
+CONTRACT = Page("reference/worker-contract.md")
 needs_compiler = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
 
 # Each task reports its step and its effect, and the first one then waits to be let through.
 PROGRAM = """
-import sys, worker
+import os, sys, worker
 
 def job(run, number):
     run.step("think", lambda: print("step", number, flush=True))
@@ -37,32 +46,102 @@ def job(run, number):
         raise OSError("try again")
     return number
 
-worker.serve(sys.argv[1].split(","), "failover", {"job": job})
+worker.serve(os.environ["COORD_ENDPOINTS"].split(","), "failover", {"job": job})
 """
+
+# The first task waits to be let through, and the second one fails once.
+NODE_PROGRAM = """
+import { text } from "node:stream/consumers";
+import { serve } from "./worker.mjs";
+
+await serve("node-failover", {
+  async job(number, signal, task) {
+    if (number === 1 && task.attempt === 1) throw new Error("try again");
+    console.log("effect", number);
+    if (number === 0) await text(process.stdin);
+    return number;
+  },
+});
+"""
+
+# Prints the bytes of payload in a reply to Wait, or the error's code and reason.
+WAITING_PROGRAM = """
+import { call } from "./worker.mjs";
+
+for (const ids of process.argv.slice(2)) {
+  await call("Tasks/Wait", { task_ids: ids.split(",") }).then(
+    ({ tasks }) => console.log(tasks.reduce((sum, task) => sum + task.spec.payload.length, 0)),
+    (error) => console.log(error.code, error.reason),
+  );
+}
+"""
+
+
+@pytest.fixture
+def example(tmp_path: Path) -> Path:
+    """The TypeScript SDK's lock file pins both packages that the guide installs."""
+    return copy_example(tmp_path, SDK / "node_modules")
+
+
+@pytest.fixture
+def cluster_script(tmp_path: Path) -> Iterator[None]:
+    """Write a `scripts/cluster` that installs nothing. Its cluster has a dead node, and no
+    elections, which `grpcurl` would not retry."""
+    cluster = LocalCluster(tmp_path / "cluster", base_port=free_base_port(3), settings=STEADY)
+    names = "PYTHONPATH", "PYTHONPYCACHEPREFIX"
+    variables = [f"{name}={os.environ.get(name, '')}" for name in names]
+    local = shlex.join(["env", *variables, sys.executable, "-m", "coord.cli", "local"])
+    local += f' "$@" --dir {shlex.quote(str(cluster.directory))}'
+    (script := tmp_path / "scripts/cluster").parent.mkdir()
+    script.write_text(f'#!/bin/sh\nif [ "$1" = up ]; then {local} --no-web >&2; else {local}; fi\n')
+    script.chmod(0o755)
+    try:
+        cluster.up()
+        cluster.kill(min(set(cluster.node_ids) - {cluster.wait_for_leader()}))
+        yield
+    finally:
+        cluster.down(grace_ms=0, wipe=True)
+
+
+def test_the_page_shows_the_whole_node_worker() -> None:
+    handlers, *parts = PAGE.blocks("js")
+    assert handlers == (EXAMPLE / "count.mjs").read_text()
+    assert "\n".join(parts) == (EXAMPLE / "worker.mjs").read_text().partition("\n\n")[2]
+
+
+def test_the_page_installs_the_versions_that_are_tested() -> None:
+    pinned = json.loads((SDK / "package-lock.json").read_text())["packages"]
+    wanted = dict(re.findall(r"(@grpc/[\w-]+)@(\S+)", PAGE.block("npm install")))
+    assert len(wanted) == 2
+    for name, version in wanted.items():
+        assert pinned[f"node_modules/{name}"]["version"].startswith(f"{version}.")
 
 
 @pytest.mark.slow
 @pytest.mark.integration
 @needs_compiler
+@needs_typescript
 @pytest.mark.skipif(
     not (shutil.which("grpcurl") and shutil.which("jq")), reason="needs grpcurl, jq"
 )
-def test_the_snippets_print_what_their_comments_say(cluster: LocalCluster, tmp_path: Path) -> None:
-    """The fixture stands in for the first block, and the pinned compiler for pip."""
-    start, install = PAGE.block("scripts/cluster up"), PAGE.block("pip install")
-    script = "".join(block for block in PAGE.blocks("bash") if block not in (start, install))
-    script = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + script
+@pytest.mark.usefixtures("example", "cluster_script")
+def test_the_snippets_print_what_their_comments_say(tmp_path: Path) -> None:
+    """The reader leaves a task and a lease behind, and then starts again.
+    Pinned packages stand in for npm and pip."""
+    installs = PAGE.block("npm install"), PAGE.block("pip install")
+    start, rpc, submit, claim, *rest = (one for one in PAGE.blocks("bash") if one not in installs)
+    script = "".join([start, rpc, submit, submit, claim, submit, claim, *rest])
+    script = script.replace("/tmp/grpc-worker/bin/python", shlex.quote(sys.executable))
     environment = {
-        "COORD_ENDPOINTS": ",".join(cluster.endpoints),
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PATH": f"{Path(NODE).parent}{os.pathsep}{os.environ['PATH']}",
         "PYTHONPATH": str(COMPILER),
         "PYTHONSAFEPATH": "1",
-        "PYTHONDONTWRITEBYTECODE": "1",
         "TMPDIR": str(tmp_path),
+        "PYTHONDONTWRITEBYTECODE": "1",
     }
     ended = subprocess.run(
-        ["bash", "-eu", "-c", script],
-        cwd=ROOT,
+        ["bash", "-eu", "-c", "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + script],
+        cwd=tmp_path,
         env=environment,
         capture_output=True,
         text=True,
@@ -74,26 +153,58 @@ def test_the_snippets_print_what_their_comments_say(cluster: LocalCluster, tmp_p
 
 @pytest.mark.slow
 @pytest.mark.integration
-@needs_compiler
-async def test_the_worker_survives_a_leader_kill(
-    default_cluster: LocalCluster, tmp_path: Path
+@needs_typescript
+async def test_the_node_worker_receives_the_largest_reply_to_wait(
+    cluster: LocalCluster, example: Path
 ) -> None:
-    cluster, log = default_cluster, tmp_path / "log"
+    size = 1_000_000
+    async with Client(cluster.endpoints, timeout_ms=60_000) as client:
+        ids = [(await client.tasks.submit("large", bytes(size))).task_id for _ in range(9)]
+    (example / "program.mjs").write_text(WAITING_PROGRAM)
+
+    async def wait(*counts: int) -> list[str]:
+        command = [NODE, example / "program.mjs", *(",".join(ids[:count]) for count in counts)]
+        environment = {"COORD_ENDPOINTS": ",".join(cluster.endpoints)}
+        printed = await asyncio.to_thread(subprocess.check_output, command, env=environment)
+        return printed.decode().splitlines()
+
+    exhausted = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
+    assert await wait(8, 9) == [str(8 * size), f"{exhausted} MESSAGE_TOO_LARGE"]
+    worker = example / "worker.mjs"
+    worker.write_text(re.sub(r".*max_receive_message_length.*", "", worker.read_text()))
+    assert await wait(5) == [f"{exhausted} undefined"]
+
+
+@pytest.mark.integration
+async def test_the_documented_ping_interval_is_that_of_the_node() -> None:
+    with patch.object(grpc.aio, "server", wraps=grpc.aio.server) as server:
+        async with local_node():
+            options = dict(server.call_args.kwargs["options"])
+    minimum_ms = options["grpc.http2.min_ping_interval_without_data_ms"]
+    assert f"at least {minimum_ms / 1_000:g} s between pings" in CONTRACT.text
+    assert f"pings more often than every {minimum_ms / 1_000:g} s" in PAGE.text
+    assert int(re.findall(r'keepalive_time_ms": (\w+)', PAGE.text)[0]) > minimum_ms
+    assert options["grpc.keepalive_permit_without_calls"]
+    assert "grpc.http2.max_ping_strikes" not in options  # the contract describes the default
+
+
+async def run_through_a_leader_kill(
+    cluster: LocalCluster, queue: str, program: Path, environment: dict[str, str]
+) -> list[str]:
+    """Give a worker three tasks, and kill the leader that it is connected to during the first.
+    Return the lines that it has printed."""
+    log = program.with_name("log")
     leader = await asyncio.to_thread(cluster.wait_for_leader)
     at = cluster.node_ids.index(leader)
-    endpoints = [*cluster.endpoints[at:], *cluster.endpoints[:at]]
-    (tmp_path / "program.py").write_text(PROGRAM)
-    environment = {**os.environ, **await asyncio.to_thread(worker_environment, tmp_path)}
+    endpoints = ",".join([*cluster.endpoints[at:], *cluster.endpoints[:at]])
     async with Client(cluster.endpoints, timeout_ms=60_000) as client:
-        ids = [
-            (await client.tasks.submit("failover", b"%d" % n, type="job")).task_id for n in range(3)
-        ]
+        ids = [(await client.tasks.submit(queue, b"%d" % n, type="job")).task_id for n in range(3)]
         with log.open("w") as out:
             worker = await asyncio.create_subprocess_exec(
-                *(sys.executable, tmp_path / "program.py", ",".join(endpoints)),
+                *(sys.executable if program.suffix == ".py" else NODE, program),
                 stdin=subprocess.PIPE,
                 stdout=out,
-                env=environment,
+                env={**environment, "COORD_ENDPOINTS": endpoints},
             )
         try:
             await eventually(lambda: "effect 0" in log.read_text(), timeout_s=60)
@@ -108,5 +219,28 @@ async def test_the_worker_survives_a_leader_kill(
                 worker.kill()
                 await worker.wait()
         assert [(await client.tasks.get(one)).attempt for one in ids] == [1, 2, 1]
-    calls = [line for line in log.read_text().splitlines() if "OSError" not in line]
+    return log.read_text().splitlines()
+
+
+@pytest.mark.slow
+@pytest.mark.integration
+@needs_typescript
+async def test_the_node_worker_survives_a_leader_kill(
+    default_cluster: LocalCluster, example: Path
+) -> None:
+    (program := example / "program.mjs").write_text(NODE_PROGRAM)
+    printed = await run_through_a_leader_kill(default_cluster, "node-failover", program, {})
+    assert sorted(printed) == ["effect 0", "effect 1", "effect 2"]
+
+
+@pytest.mark.slow
+@pytest.mark.integration
+@needs_compiler
+async def test_the_python_worker_survives_a_leader_kill(
+    default_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    (program := tmp_path / "program.py").write_text(PROGRAM)
+    environment = {**os.environ, **await asyncio.to_thread(worker_environment, tmp_path)}
+    printed = await run_through_a_leader_kill(default_cluster, "failover", program, environment)
+    calls = [line for line in printed if "OSError" not in line]
     assert calls == [f"{kind} {n}" for n in range(3) for kind in ("step", "effect")]

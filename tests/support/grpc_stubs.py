@@ -1,8 +1,9 @@
-"""Python stubs as a user generates them from proto/, and the worker that uses them."""
+"""The workers of examples/plain_grpc, and Python stubs as a user generates them from proto/."""
 
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -26,3 +27,12 @@ def worker_environment(folder: Path) -> dict[str, str]:
     protoc(f"--python_out={folder}", f"--grpc_python_out={folder}")
     (folder / "coord" / "__init__.py").touch()
     return {"PYTHONPATH": f"{folder}{os.pathsep}{EXAMPLE}"}
+
+
+def copy_example(root: Path, node_modules: Path) -> Path:
+    """Copy the example as it is after `npm install` in a clone at `root`. Return its folder."""
+    folder = root / EXAMPLE.relative_to(ROOT)
+    shutil.copytree(EXAMPLE, folder, ignore=shutil.ignore_patterns("node_modules", "__pycache__"))
+    (folder / "node_modules").symlink_to(node_modules)
+    (root / "proto").symlink_to(PROTO)
+    return folder

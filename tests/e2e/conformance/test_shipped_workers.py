@@ -1,9 +1,10 @@
-"""`chaos conformance` as a user runs it, on the two SDKs and on the worker of the gRPC guide."""
+"""`chaos conformance` as a user runs it, on the two SDKs and on the workers of the gRPC guide."""
 
 from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -13,8 +14,8 @@ import pytest
 from chaos.conformance.checks import CHECKS, PARTS
 from tests.support.conformance_bugs import BUGS, Bug
 from tests.support.conformance_sdks import sdk_worker
-from tests.support.grpc_stubs import NO_COMPILER, ROOT, worker_environment
-from tests.support.typescript import needs_typescript
+from tests.support.grpc_stubs import NO_COMPILER, ROOT, copy_example, worker_environment
+from tests.support.typescript import NODE, SDK, needs_typescript
 
 pytestmark = pytest.mark.integration
 needs_stubs = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
@@ -75,6 +76,17 @@ def test_a_worker_passes_the_parts_that_it_claims(
         for check in CHECKS
     }
     assert os.listdir(tmp_path / "tmp") == []
+
+
+@pytest.mark.long
+@needs_typescript
+def test_the_node_worker_passes_the_parts_that_it_claims(tmp_path: Path) -> None:
+    script = copy_example(tmp_path, SDK / "node_modules") / "conformance.mjs"
+    done = conformance(tmp_path, shlex.join([NODE, str(script)]), "-o", "json")
+    assert done.returncode == 0, done.stdout + done.stderr
+    passed = {one["name"] for one in json.loads(done.stdout)["checks"] if one["status"] == "passed"}
+    parts = {"tasks", "leases", "failover", "cancellation", "draining"}
+    assert passed == {check.name for check in CHECKS if check.part in parts}
 
 
 @pytest.mark.long

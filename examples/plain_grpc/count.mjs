@@ -1,0 +1,5 @@
+import { serve } from "./worker.mjs";
+
+await serve("words", {
+  count: async (text) => ({ words: text.split(" ").length }),
+});
