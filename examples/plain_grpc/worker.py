@@ -47,6 +47,8 @@ RETRIED = {
     grpc.StatusCode.DEADLINE_EXCEEDED,
     grpc.StatusCode.CANCELLED,
 }
+RETRIED_REASONS = {"BUSY", "DISK_FULL", "LOG_TOO_LARGE"}
+BROKEN = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN}  # without a reason: the connection
 
 
 class ClusterError(Exception):
@@ -103,7 +105,8 @@ class Cluster:
                 return getattr(stub(self._channels[index]), method)(request, timeout=timeout_s)
             except grpc.RpcError as error:
                 reason = reason_of(error)
-                if error.code() not in RETRIED and reason != "BUSY":
+                is_temporary = reason in RETRIED_REASONS if reason else error.code() in BROKEN
+                if error.code() not in RETRIED and not is_temporary:
                     raise ClusterError(reason, error.details() or "") from None
             self._current = (index + 1) % len(self._channels)
             time.sleep(0.1)
