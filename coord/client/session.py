@@ -121,6 +121,10 @@ class Session:
         """Return whether half of the time between two renewals has passed."""
         return clock.now_s() - self.renewed_at_s >= self.ttl_ms / 6_000
 
+    def is_overdue(self) -> bool:
+        """Return whether less than a third of the TTL is confirmed, as after an outage."""
+        return self.alive_until_s - clock.now_s() < self.ttl_ms / 3_000
+
     def end(self) -> None:
         if self._doubt_timer is not None:
             self._doubt_timer.cancel()
@@ -396,6 +400,16 @@ class SessionKeeper:
         if self.load is None and sent_at_s - session.renewed_at_s >= session.ttl_ms / 10_000:
             session.alive(sent_at_s)
 
+    async def confirm(self, session: Session, deadline: Deadline) -> None:
+        """Renew the session now, without waiting for the next regular keep-alive."""
+        sent_at_s = clock.now_s()
+        try:
+            await self._caller.call(KEEP_ALIVE, self._sign_of_life(session), deadline)
+        except SessionExpiredError:
+            self.lost(session)
+            raise
+        session.alive(sent_at_s)
+
     def report_stuck(self, task_ids: Sequence[str]) -> None:
         """Send a sign of life now, and tell with it which tasks keep slots."""
         self._stuck = tuple(task_ids)
@@ -444,9 +458,11 @@ class SessionKeeper:
             except CoordError:
                 period_s = 0.05  # out of reach for a whole TTL; the session may still be there
                 continue
-            period_s = session.ttl_ms / 3_000
             self._reported = stuck
             session.alive(sent_at_s)
+            # The TTL counts from the request, so a late answer leaves less time until the next.
+            third_s = session.ttl_ms / 3_000
+            period_s = min(third_s, session.alive_until_s - third_s - clock.now_s())
 
 
 class Writer:

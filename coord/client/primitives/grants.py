@@ -177,6 +177,7 @@ class Grants:
         self, contender: Contender, wanted: Wanted, wait: Deadline | None, deadline: Deadline
     ) -> tuple[LockGrant | None, pb.AcquireLockResponse]:
         renewed = False
+        may_confirm = wanted.kind != "barrier"  # a party must not arrive twice
         while True:
             left_ms = wait.remaining_ms if wait else 0
             asked_at_s = clock.now_s()
@@ -186,7 +187,11 @@ class Grants:
                 if error.reason == "SEQUENCE_FORGOTTEN":
                     continue  # other calls needed its place among the sequences
                 raise
-            if reply.acquired:
+            if reply.acquired and may_confirm and contender.session.is_overdue():
+                # A grant is only as certain as its session, so this one would be lost immediately.
+                may_confirm = False
+                await self._confirm_session(contender, deadline)
+            elif reply.acquired:
                 # The TTL is only certain from the time of the request, which a wait has used up.
                 waited_ms = (clock.now_s() - asked_at_s) * 1_000
                 renewed = not renewed and left_ms > 0 and 0 < wanted.ttl_ms < 3 * waited_ms
@@ -195,6 +200,13 @@ class Grants:
             elif wait is None or wait.remaining_ms == 0:
                 contender.in_doubt |= reply.queued
                 return None, reply
+
+    async def _confirm_session(self, contender: Contender, deadline: Deadline) -> None:
+        try:
+            await self._core.keeper.confirm(contender.session, deadline)
+        except BaseException:
+            contender.in_doubt = True  # it has a grant that its caller will not receive
+            raise
 
     def holds(self, wanted: Wanted) -> bool:
         """Return whether this holder has its grant from an earlier call."""

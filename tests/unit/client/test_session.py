@@ -238,6 +238,53 @@ async def test_locks_are_in_doubt_when_the_session_was_not_confirmed_for_its_ttl
         assert client.session_id != 0  # it may still be alive: nobody said it is not
 
 
+@on_virtual_time
+@pytest.mark.parametrize("outage_s", [12, 16, 19, 24, 33])
+async def test_a_lock_that_is_granted_after_an_outage_is_not_lost(outage_s: int) -> None:
+    """The session outlives the outage, but the client's last confirmation of it is old."""
+    async with fake_cluster() as (node,), client_of(node) as client:
+        await client.kv.put("k", "v")
+        await node.stop()
+        waiting = asyncio.ensure_future(client.locks.acquire("l", wait_ms=60_000))
+        await asyncio.sleep(outage_s)
+        await node.start()
+        grant = await waiting
+        assert grant is not None
+        await asyncio.sleep(30)
+        assert not grant.lost.is_set()
+
+
+@on_virtual_time
+async def test_a_grant_is_released_if_its_session_cannot_be_confirmed() -> None:
+    async with fake_cluster() as (node,), client_of(node) as client:
+        await client.kv.put("k", "v")
+        node.next_calls(KEEP_ALIVE, *[hang] * 100)
+        await asyncio.sleep(16)
+        with pytest.raises(CoordError):
+            await client.locks.acquire("l")
+        await eventually(lambda: node.store.locks == {})
+
+
+@on_virtual_time
+async def test_a_late_answer_does_not_delay_the_next_keep_alive() -> None:
+    def after(delay_s: int):
+        async def answer(node: FakeNode, request, context):
+            await asyncio.sleep(delay_s)
+            return node.apply(KEEP_ALIVE.path, request, context)
+
+        return answer
+
+    async with fake_cluster() as (node,), client_of(node) as client:
+        grant = await client.locks.acquire("l")
+        assert grant is not None
+        await node.stop()
+        await asyncio.sleep(12.5)  # the keep-alive that was sent after 5 s is still being retried
+        node.next_calls(KEEP_ALIVE, after(1), after(2))
+        await node.start()
+        await asyncio.sleep(30)
+        assert not grant.lost.is_set()
+
+
 async def test_a_block_survives_the_loss_of_its_lock() -> None:
     async with fake_cluster() as (node,), client_of(node) as client, client.locks.lock("l"):
         node.store.locks.clear()
