@@ -1,31 +1,18 @@
-"""The README, the tour and the tutorial work on real nodes."""
+"""The README and the guides to durable agents work on real nodes."""
 
 from __future__ import annotations
 
-import asyncio
-import json
-import os
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
-from agentnode import RegistryRunner, Worker, WorkerConfig
-from coord.client import Client
 from coord.localcluster import LocalCluster, free_base_port
-from examples.hello import tasks as hello
 from tests.support.page_project import save_files
-from tests.support.pages import Page, Shell
+from tests.support.pages import Page
+from tests.support.pasting import paste, until_logged
 from tests.support.ports import free_port
-
-ROOT = Path(__file__).resolve().parents[2]
-TOUR = Page(
-    "guides/cli.md", "", "Tasks", "Workflows", "Failover", "Limits", "Locks and keys", "Clean up"
-)
 
 pytestmark = pytest.mark.integration
 
@@ -42,63 +29,6 @@ def commands(page: Page, port: int) -> str:
     """Return the page's commands, from the start of its cluster onward."""
     _, up, rest = "".join(page.blocks("bash")).partition("coord local up")
     return f"{up} --no-web --base-port {port}{rest}"
-
-
-@pytest.mark.slow
-async def test_the_tour_works_on_real_nodes(port: int, capfd: pytest.CaptureFixture[str]) -> None:
-    """Only the nodes are processes. The commands and the worker run in this one."""
-
-    async def export(assignment: str) -> None:
-        assert assignment == "COORD_ENDPOINTS=$(coord local endpoints)"
-        shell.endpoints = (await shell.run("coord local endpoints")).strip()
-
-    async def agentnode(*arguments: str) -> None:
-        assert arguments == ("run", "examples/hello/tasks.py", "--slots", "4", "&")
-        client = await background.enter_async_context(Client(shell.endpoints))
-        worker = Worker(client, RegistryRunner(hello.agent.registry), WorkerConfig(("hello",), 4))
-        running = asyncio.create_task(worker.run())
-        background.push_async_callback(asyncio.wait_for, running, None)
-        background.callback(worker.stop)
-
-    async def python(file: str) -> None:
-        assert ROOT / file == Path(hello.__file__)
-        os.environ["COORD_ENDPOINTS"] = shell.endpoints
-        await hello.main()
-
-    async with AsyncExitStack() as background:
-        shell = Shell(
-            (),
-            export=export,
-            agentnode=agentnode,
-            python=python,
-            kill=lambda _: background.aclose(),
-        )
-        before, after = commands(TOUR, port).split("coord local kill n1\n")
-        printed = await shell.run(before)
-        leader = json.loads(await shell.run("coord status -o json"))["leader"]
-        printed += await shell.run(f"coord local kill {leader}\n{after}")
-    for name in ("Ada", "Grace", "Edsger", "Alan"):
-        assert f"Hello, {name}!" in printed
-    assert "All about the history of tides. All about the future of tides." in printed
-    assert "large" in printed
-    assert "fencing token: " in capfd.readouterr().out
-
-
-def paste(script: str, folder: Path) -> str:
-    """Run a script in bash, and return its output."""
-    environment = {
-        **os.environ,
-        "COORD_ENDPOINTS": "",
-        "COORD_DIR": str(folder / ".coord"),
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "PYTHONUNBUFFERED": "1",
-    }
-    command = ["bash", "-c", f"set -eo pipefail\ntrap 'kill $(jobs -p) || true' EXIT\n{script}"]
-    return subprocess.check_output(command, cwd=folder, env=environment, text=True, timeout=200)
-
-
-def until_logged(text: str) -> str:
-    return f"until grep -qs '{text}' log; do kill -0 $!; sleep 0.02; done\n"
 
 
 @pytest.mark.slow
@@ -137,6 +67,24 @@ def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
     assert printed.count("asking: the history") == printed.count("published:") == 1
     assert '"Published"' in printed
     assert "1 passed" in printed
+
+
+@pytest.mark.slow
+def test_the_script_of_the_concepts_prints_what_the_page_shows(tmp_path: Path) -> None:
+    page = Page("guides/concepts.md", "")
+    (name,) = save_files(page, tmp_path)
+    assert [paste(f"python {name}", tmp_path)] == page.blocks("text")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("openssl"), reason="install openssl")
+def test_the_first_deploy_stores_a_release(cluster: LocalCluster, tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(Page("guides/tutorial.md").block("# reporter.py"))
+    (deploy,) = Page("guides/deploying.md", "").blocks("bash")
+    script = f"export COORD_ENDPOINTS={','.join(cluster.endpoints)}\n"
+    script += deploy.replace("--pin-releases\n", "--pin-releases >log 2>&1 &\n")
+    script += until_logged("worker started") + "coord deployment list"
+    assert " current " in paste(script, tmp_path)
 
 
 def on_secured_nodes(script: str, port: int) -> str:

@@ -1,11 +1,10 @@
-"""The snippets of the guides to the client, locks and the command line, and of the quota page.
+"""The snippets of the guides to the client and to locks, and of the quota page.
 
 They all run in this process, as the administrator of one secured node."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import shlex
 import threading
@@ -21,23 +20,23 @@ from tests.support.coord_command import coord_here
 from tests.support.pages import Page
 from tests.support.secured_endpoint import secured_endpoint
 
-# test_tour.py and test_web_app_page.py run the other sections of these pages.
-SECTIONS = {"guides/cli.md": ["Write scripts"], "guides/client.md": [""]}
 PRINTED = {
-    "guides/client.md": ["100 of 100 done\n"],
+    "guides/client.md": ["b'HELLO'\n", "b'bonjour'\n", "100 of 100 done\n"],
     "guides/coordination.md": [
         "done\n",
-        r"(?s).*\[10, 20, 30\]\n.*",
-        re.escape("the leader is 10.0.0.1\nFalse\n"),
         re.escape("[1, 2, 3]\n"),
         "put config/model\ndelete config/model\n",
         re.escape("(b'agents/a1',) False\nNone\n"),
+        re.escape("the leader is 10.0.0.1\nFalse\n"),
+        r"(?s).*\[10, 20, 30\]\n.*",
     ],
 }
+# tests/e2e/test_store_guides.py runs the blocks that start, stop or add nodes.
+NEEDS_NODES = re.compile(r"scripts/cluster|holder\.py|127\.0\.0\.1:84|add_node")
 
 
 def blocks(page: str, language: str) -> list[str]:
-    return Page(page, *SECTIONS.get(page, ())).blocks(language)
+    return [one for one in Page(page).blocks(language) if not NEEDS_NODES.search(one)]
 
 
 def commands(page: str) -> list[list[str]]:
@@ -91,17 +90,9 @@ def run_page(page: str, capture: pytest.CaptureFixture[str]) -> dict[str, str]:
 def test_the_programs_of_a_guide(page: str, capsys: pytest.CaptureFixture[str]) -> None:
     for program, expected in zip(blocks(page, "python"), PRINTED[page], strict=True):
         capsys.readouterr()
-        exec(compile(program, page, "exec"), {"__name__": "__main__"})
+        shorter = program.replace("sleep(20)", "sleep(0.2)").replace("timeout=5)", "timeout=0.05)")
+        exec(compile(shorter, page, "exec"), {"__name__": "__main__"})
         assert re.fullmatch(expected, capsys.readouterr().out)
-
-
-def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    (lines,) = blocks("guides/cli.md", "json")
-    (shell / "pages.jsonl").write_text(lines, "utf-8")
-    run_page("guides/cli.md", capfd)
-    (bulk,) = [one for one in commands("guides/cli.md") if "--jsonl" in one]
-    again = json.loads(coord_here(capfd, *bulk, "-o", "json").stdout)
-    assert again == {"submitted": 3, "existed": 3}
 
 
 @pytest.mark.slow

@@ -42,7 +42,8 @@ class Page:
 
     def __init__(self, name: str, *headings: str) -> None:
         self.path = DOCS / name
-        self.text = self.path.read_text("utf-8")
+        # test_reading_paths.py substitutes a copy of docs/ with a broken example.
+        self.text = Path(os.environ.get("TEST_DOCS", DOCS), name).read_text("utf-8")
         if headings:
             parts = ["", *re.split(r"^## (.+)\n", self.text, flags=re.MULTILINE)]
             sections = dict(zip(parts[::2], parts[1::2], strict=True))

@@ -141,6 +141,15 @@ async def test_the_commands_for_retries(cluster):
     assert await handle.status() is TaskState.READY
 
 
+async def test_an_approved_draft_survives_the_wait(cluster):
+    guide = Page("guides/steps.md", "").module()
+    cluster.work(guide.agent)
+    handle = await guide.answer.submit("Why?")
+    await cluster.advance(days=2)
+    await handle.signal("approved")
+    assert await handle.result() == "small: Why?"
+
+
 async def test_a_rotated_key_parks_no_run(cluster, monkeypatch):
     guide = Page("guides/steps.md", "", "Write a step").module()
 

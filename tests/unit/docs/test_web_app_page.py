@@ -1,4 +1,4 @@
-"""The application of docs/guides/client.md, called through ASGI on the in-memory cluster."""
+"""The application of docs/guides/streaming.md, called through ASGI on the in-memory cluster."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from tests.support.page_project import project_of
 from tests.support.pages import Page
 
-PAGE = Page("guides/client.md", "Stream a run to the browser")
+PAGE = Page("guides/streaming.md", "Stream a run to the browser")
 QUESTION = "Why are there tides?"
 ANSWER = f"You asked: {QUESTION}"
 

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from dataclasses import dataclass
 from datetime import timedelta
-from pathlib import Path
 from uuid import UUID
 
 import pytest
@@ -15,6 +13,7 @@ from agentnode import Agent, Context, PermanentError, Retry, TaskContext, as_com
 from coord.client import DeadlineError, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agentnode import FakeClient, running_worker
+from tests.support.pages import Page
 from tests.support.waiting import eventually
 
 agent = Agent()
@@ -419,9 +418,7 @@ async def test_a_parent_that_is_called_directly_runs_its_children_in_place():
 
 @pytest.mark.slow
 async def test_the_examples_of_the_guide_work():
-    page = (Path(__file__).parents[3] / "docs" / "guides" / "children.md").read_text()
-    names = {}
-    exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
+    names = vars(Page("guides/children.md").module())
     async with LocalCluster() as cluster:
         cluster.work(names["agent"])
         for parent in ("count_all", "count_in_a_thread"):
