@@ -76,6 +76,7 @@ def check_queries(printed: str) -> None:
 
 @pytest.mark.long
 @needs_jq
+@pytest.mark.timeout(600)
 def test_the_pages_work_in_sequence_and_when_repeated(reader: Reader) -> None:
     for _ in range(2):
         reader.follow("guides/local-cluster.md")

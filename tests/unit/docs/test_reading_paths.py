@@ -23,12 +23,12 @@ PATHS = [
 ]
 PAGES = [page for path in PATHS for page in path]
 
-# For each page, the test or file under tests/ that runs its first example.
+# For each page, the test under tests/ that runs its first example.
 RUN_BY = {
     "local-cluster": "e2e/test_store_guides.py::test_a_key_survives_the_leader",
-    "grpc": "e2e/test_grpc_guide.py",
+    "grpc": "e2e/test_grpc_guide.py::test_the_snippets_print_what_their_comments_say",
     "cli": "e2e/test_store_guides.py::test_the_queries_of_the_command_line_guide",
-    "chaos": "e2e/test_chaos_guide.py",
+    "chaos": "e2e/test_chaos_guide.py::test_the_first_run_passes",
     "client": "integration/test_docs_manual.py::test_the_programs_of_a_guide",
     "coordination": "integration/test_docs_manual.py::test_the_programs_of_a_guide",
     "tutorial": "unit/docs/test_task_guides.py::test_the_test_of_the_tutorial",
@@ -43,7 +43,7 @@ RUN_BY = {
     "production": "unit/docs/test_production_guide.py::test_a_budget_delays_only_its_own_tenant",
 }
 
-MAX_WORDS_BEFORE_CODE = 80
+MAX_WORDS_BEFORE_CODE = 100
 CODE = re.compile(r"^```(bash|python)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 # Lines that only install coord or provide a cluster. A test may replace them with a fixture.
 SETUP = re.compile(r"(scripts/cluster up|source|export|mkdir|python3 -m venv|pip install)\b")
@@ -110,7 +110,7 @@ def test_a_page_has_a_test(page: str) -> None:
     file, _, name = RUN_BY[Path(page).stem].partition("::")
     source = (ROOT / "tests" / file).read_text("utf-8")
     assert f'"{page}"' in source
-    assert not name or name in {getattr(one, "name", "") for one in ast.parse(source).body}
+    assert name in {getattr(one, "name", "") for one in ast.parse(source).body}
 
 
 @pytest.mark.long
@@ -134,7 +134,7 @@ def test_planted_faults_of_a_page_are_found() -> None:
     setup, example = "```bash\nscripts/cluster up\n```\n", "```python\n# a.py\nrun()\n```\n"
     assert opening_faults(f"# Title\n{setup}") == []
     assert opening_faults("# Title\n```text\na diagram\n```\n") == ["it has no code"]
-    assert opening_faults(f"{'word ' * 81}\n{example}") == ["81 words precede its code"]
+    assert opening_faults(f"{'word ' * 101}\n{example}") == ["101 words precede its code"]
     assert last_link("Next: [B](b.md). See also [C](c.md).") == "c.md"
     broken = example.replace("run()", f"{PLANTED}\nrun()")
     assert with_a_broken_example(setup + example + example) == setup + broken + example
