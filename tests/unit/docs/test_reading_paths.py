@@ -69,7 +69,8 @@ def with_a_broken_example(text: str) -> str:
         one for one in CODE.finditer(text) if not all(map(SETUP.match, one[2].splitlines()))
     )
     at = example.start(2) + len(re.match(r"(#.*\n)*", example[2])[0])
-    return f"{text[:at]}{PLANTED}\n{text[at:]}"
+    fault = f"{PLANTED} || exit" if example[1] == "bash" else PLANTED
+    return f"{text[:at]}{fault}\n{text[at:]}"
 
 
 def run_with_a_broken_example(page: str, test: str, folder: Path) -> tuple[int, str]:
