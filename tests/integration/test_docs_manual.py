@@ -90,7 +90,7 @@ def run_page(page: str, capture: pytest.CaptureFixture[str]) -> dict[str, str]:
 def test_the_programs_of_a_guide(page: str, capsys: pytest.CaptureFixture[str]) -> None:
     for program, expected in zip(blocks(page, "python"), PRINTED[page], strict=True):
         capsys.readouterr()
-        shorter = program.replace("sleep(20)", "sleep(0.2)").replace("timeout=5)", "timeout=0.05)")
+        shorter = program.replace("sleep(20)", "sleep(0.2)").replace("=interval_s", "=0.05")
         exec(compile(shorter, page, "exec"), {"__name__": "__main__"})
         assert re.fullmatch(expected, capsys.readouterr().out)
 
