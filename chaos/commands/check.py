@@ -19,6 +19,7 @@ from chaos.histories.history import (
     HistoryError,
     HistoryEvent,
     Operation,
+    calls,
     of_workload,
     operations,
     read_history,
@@ -31,6 +32,7 @@ from coord.common.terminal.layout import Column, Printer
 from coord.common.terminal.options import decimal
 
 REGISTERS = frozenset({"register", "cas-register"})  # both models have the same calls
+REGISTER_CALLS = frozenset({"read", "write", "cas"})
 
 
 def register(app: typer.Typer) -> None:
@@ -83,7 +85,8 @@ def check_history(
 def _chosen(events: list[HistoryEvent], model: str, workload: str) -> list[HistoryEvent]:
     """Return the events of the workloads that the model can judge.
 
-    A history may hold several workloads. If its events name no workload, return all of them.
+    A history may hold several workloads. If its events name no workload, return all of them,
+    except that a register model gets only the registers.
     """
     named = {event.workload for event in events if event.workload}
     if workload:
@@ -97,8 +100,18 @@ def _chosen(events: list[HistoryEvent], model: str, workload: str) -> list[Histo
             f"has no workload for model {model}; available: {', '.join(sorted(named))}"
         )
     if not wanted:
-        return events
+        return _of_registers(events) if model in REGISTERS else events
     return [event for event in events if event.workload in wanted or event.process == NEMESIS]
+
+
+def _of_registers(events: list[HistoryEvent]) -> list[HistoryEvent]:
+    """Omit the calls on keys that are never used as a register, such as the queues and locks in a
+    history of the simulator. Without any register, omit nothing, so that the model rejects it."""
+    made = list(calls(events))
+    keys = {call.invoke.key for call in made if call.invoke.f in REGISTER_CALLS}
+    others = [call for call in made if keys and call.invoke.key not in keys]
+    omitted = {id(event) for call in others for event in (call.invoke, call.end)}
+    return [event for event in events if id(event) not in omitted]
 
 
 def _judge(events: Sequence[HistoryEvent], model: str, max_seconds: float) -> Verdict:

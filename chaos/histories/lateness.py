@@ -49,9 +49,9 @@ class Lateness:
         if not late and self.crowd < TOO_CROWDED:
             return ""
         return (
-            f"the machine was too busy to say: {self.crowd:.1f} wanted each core, and a thread "
-            f"that only sleeps woke up late by up to {self.longest_ms} ms, by {self.share:.0%} of "
-            "the time in all"
+            f"the machine was too busy to judge time limits ({self.crowd:.1f} runnable threads "
+            f"per core; timers were late by up to {self.longest_ms} ms, and for {self.share:.0%} "
+            "of the run): repeat the run on an idle machine"
         )
 
 

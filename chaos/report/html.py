@@ -45,11 +45,11 @@ def write_report(path: Path, record: RunRecord, judgement: Judgement, replay: st
         section(
             "Write gaps",
             words(
-                "Every time without a successful write, by its length; the probe writes every "
-                "40 ms."
+                "A probe writes every 40 ms. Each mark is a gap between two of its successful "
+                "writes, and its height shows the gap's length."
             ),
             plot(lambda width: plots.gaps(record, width)),
-            words("The same by length: how many there were, on a logarithmic scale."),
+            words("The number of gaps of each length, on a logarithmic scale."),
             plot(lambda width: plots.gap_histogram(judgement.availability, width)),
         ),
         _faults(judgement),
@@ -258,7 +258,6 @@ def _logs(record: RunRecord) -> str:
 
 
 _SUMS = (
-    "Calls = ok + failed + unknown. Failed: certainly refused, as a commit under an old token is. "
-    "Unknown: no answer came, so it may have happened; what of that did happen is among what is "
-    "there in the end."
+    "An ok call took effect. A failed call certainly did not. An unknown call got no answer, so it "
+    "may have taken effect, and the checker allows for both cases."
 )

@@ -12,7 +12,7 @@ WORKLOADS: Final = {
     "set": "An element whose add was acknowledged is in every later read.",
     "append": "Transactions on lists happen one after the other, in an order that time allows.",
     "bank": "Transfers between accounts neither lose money nor make any.",
-    "locks": "Fencing tokens grow with each grant, and an old one is refused.",
+    "locks": "Fencing tokens increase with each grant, and an old one is rejected.",
     "semaphores": "No more permits are held than the limit allows, and none is leaked.",
     "elections": "There is one leader at a time, and none writes after its successor.",
     "leases": "Nobody gets a lock before the lease of its holder is over.",
@@ -33,9 +33,9 @@ PROMISES: Final = {
     "succeeds.",
     "equal states": "In the end, all nodes have the same state at the same index of the log.",
     "no call hung": "Every call ends by its deadline, with an answer or with an error.",
-    "no node ended": "No node's process ends but by a fault that ends it.",
-    "a spared majority goes on": "While a fault leaves a majority alone, writes are kept out for "
-    "a bounded time only.",
+    "no node ended": "No node exits unless a fault stops it.",
+    "a spared majority goes on": "While a fault leaves a majority alone, writes stop only for a "
+    "limited time.",
     "faulty disks are noticed": "A node whose disk failed or was damaged stops and says why.",
     "holders match": "In the end, the store has exactly the grants and waiters that the code of "
     "long-lived clients has.",
@@ -60,7 +60,7 @@ USER_CHECKS: Final = {
     "fault command": "Every run of --fault-command exits with 0.",
 }
 NO_MAJORITY: Final = (
-    "A fault that takes or cuts off a majority keeps writes out in every store that does not lose "
-    "them: what counts is that they come back once it is undone. So the share is given apart for "
-    "the time in which a majority was left alone, recovery from earlier faults included."
+    "No consistent store can accept writes while a majority of its nodes is down or cut off. The "
+    "share of windows with writes is therefore also given separately for that time and for the "
+    "rest, which includes the recovery from earlier faults."
 )

@@ -18,6 +18,7 @@ from chaos.run.subject import cluster_of, faults_of, faults_seen, work_of
 from chaos.run.throughput import percent
 from coord.common.escapes import escape_line
 from coord.common.terminal.layout import Printer
+from coord.common.terminal.text import counted
 
 ROLE_STYLE = {"leader": "bold green", "follower": "green", "running": "green", "down": "red"}
 EVERY_LINES_S = 5.0
@@ -27,7 +28,7 @@ EVERY_LINES_S = 5.0
 def progress(console: Console, options: RunOptions) -> Iterator[Callable[[Run], None]]:
     """Show a live view on a terminal, or print a line at intervals elsewhere."""
     console.print(
-        f"chaos run: {escape_line(options.cluster) or f'{options.nodes} nodes'}, "
+        f"chaos run: {escape_line(options.cluster) or counted(options.nodes, 'node')}, "
         f"{work_of(options)} under {faults_of(options)}, {options.duration_s:g} s, "
         f"seed {options.seed}",
         highlight=False,

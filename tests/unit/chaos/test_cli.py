@@ -80,6 +80,24 @@ def test_a_missing_file_is_one_line_and_exit_2(tmp_path: Path) -> None:
     assert "cannot read" in result.stderr
 
 
+@pytest.mark.parametrize(("read", "code"), [(1, 0), (2, 1)])
+def test_registers_are_found_among_calls_without_a_workload(
+    tmp_path: Path, read: int, code: int
+) -> None:
+    """The simulator's histories are like this one."""
+    events = [
+        HistoryEvent(0, 0, "invoke", "open", None, None, 0),
+        HistoryEvent(1, 0, "ok", "open", None, 7, 1),
+        HistoryEvent(2, 0, "invoke", "write", "k", 1, 2),
+        HistoryEvent(3, 0, "ok", "write", "k", 1, 3),
+        HistoryEvent(4, 0, "invoke", "read", "k", None, 4),
+        HistoryEvent(5, 0, "ok", "read", None, read, 5),
+    ]
+    path = tmp_path / "h"
+    path.write_text("".join(event.to_json() + "\n" for event in events), encoding="utf-8")
+    assert run(str(path), "--model", "register").exit_code == code
+
+
 def write_mixed(path: Path) -> Path:
     """A write of a register and an element of a set, and a fault."""
     events = [

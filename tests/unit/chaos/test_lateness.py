@@ -27,12 +27,12 @@ def test_a_thread_that_wakes_up_in_time_is_not_late() -> None:
 
 @pytest.mark.parametrize("slept_s", [(EVERY_S + 1.5, *[EVERY_S] * 999), (EVERY_S * 1.5,) * 9])
 def test_long_or_lasting_lateness_is_complained_about(slept_s: tuple[float, ...]) -> None:
-    assert "too busy to say" in watched(*slept_s).complaint
+    assert "too busy to judge" in watched(*slept_s).complaint
 
 
 def test_a_crowd_is_complained_about() -> None:
     assert not watched(*[EVERY_S] * 9, crowd=2.9).complaint
-    assert "3.5 wanted each core" in watched(*[EVERY_S] * 9, crowd=3.5).complaint
+    assert "3.5 runnable threads per core" in watched(*[EVERY_S] * 9, crowd=3.5).complaint
 
 
 def test_a_thread_watches_until_it_is_left() -> None:

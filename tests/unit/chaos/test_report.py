@@ -239,7 +239,7 @@ def test_availability_is_told_apart_for_when_a_majority_was_left_alone(
     text = (tmp_path / "r.html").read_text(encoding="utf-8")
     for words in ("of the 1.00 s with a majority hit", "of the 9.00 s with a majority left alone"):
         assert words in text
-    assert "keeps writes out in every store" in text
+    assert "No consistent store can accept writes" in text
     record.faults = []
     calm = judge(record)
     assert (calm.under.majority_hit, calm.under.majority_hit_ms) == (None, 0)
