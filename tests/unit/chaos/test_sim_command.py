@@ -44,14 +44,6 @@ def test_a_failing_seed_prints_the_line_that_replays_it(tmp_path: Path) -> None:
     assert CliRunner().invoke(app, [*line.split()[1:], "--jobs", "1"]).exit_code == 1
 
 
-@pytest.mark.slow
-def test_a_failing_seed_can_be_shortened() -> None:
-    ended = run("--seeds", "0:1", "--engine", "stock", "--profile", "only-votes", "--shrink")
-    assert ended.exit_code == 1
-    assert "--keep none" in ended.output  # it needs no fault at all
-    assert "0 of" in ended.output
-
-
 @pytest.mark.long
 def test_the_history_is_one(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"

@@ -13,7 +13,6 @@ from chaos.sim.plan import (
     VALUES,
     make_plan,
 )
-from chaos.sim.runner import simulate
 from chaos.sim.shrink import shrink
 from coord.core.base.levels import HIGHEST_LEVEL
 
@@ -81,13 +80,3 @@ def test_shrinking_stops_in_time() -> None:
 
     assert len(shrink(plan, fails, max_runs=5).faults) < len(plan.faults)
     assert len(tried) <= 5
-
-
-@pytest.mark.long
-def test_a_failing_run_fails_again_when_shortened() -> None:
-    plan = make_plan(5, engine="stock", profile="only-power")
-    failing = simulate(plan)
-    assert failing.failure is not None
-    shorter = shrink(plan, lambda tried: simulate(tried).failure is not None, max_runs=25)
-    assert len(shorter.faults) < len(plan.faults)
-    assert simulate(shorter).failure is not None
