@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
+from coord.common import released_messages
 
 HINT_MARK: Final = "\x1f"
 """Separates the key of an entry from the hint that a worker stores with it."""
@@ -213,8 +214,37 @@ class RunChange(NamedTuple):
     signals: tuple[str, ...]
     passes: tuple[JournalEntry, ...]
     rejections: tuple[JournalEntry, ...] = ()
+
+    # These are no items of the tuple, because programs unpack it. `CodedChange` overrides them.
+    @property
+    def cause(self) -> str:
+        """The code for `reason`."""
+        return str(released_messages.replay_cause(self.reason))
+
+    @property
+    def differs_from(self) -> int:
+        """The entry that recorded other data than a call has now, or 0."""
+        return released_messages.entry_with_other_data(self.reason)
+
+
+class CodedChange(RunChange):
+    """A change whose worker has recorded the codes, so they need not be derived from `reason`."""
+
     cause: str = ""
     differs_from: int = 0
+
+    @classmethod
+    def of(cls, change: RunChange, cause: str, differs_from: int) -> CodedChange:
+        """Return a copy of `change` with these codes."""
+        coded = cls(*change)
+        vars(coded).update(cause=cause, differs_from=differs_from)
+        return coded
+
+    def _replace(self, **fields: Any) -> CodedChange:
+        return self.of(super()._replace(**fields), self.cause, self.differs_from)
+
+    def __repr__(self) -> str:
+        return repr(RunChange(*self))
 
 
 def summary_of(failure: Mapping[str, Any]) -> str:

@@ -14,6 +14,7 @@ from coord.client.journal import Journal
 from coord.client.journal_types import (
     PARKED_KEY,
     RESOLVED_KEY,
+    CodedChange,
     JournalEntry,
     JournalState,
     RunChange,
@@ -24,7 +25,6 @@ from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import FailedPreconditionError, InvalidArgumentError
 from coord.client.transport.retry import Deadline
 from coord.client.types import Task, TaskState
-from coord.common import released_messages
 from coord.common.advice import cited
 from coord.common.causes import OF_REPLAY
 from coord.pb import common_pb2
@@ -106,16 +106,10 @@ def change_in(
     numbers = sorted({*fields["drop"], *(one.number for one in requests)})
     dropped = [at[number] for number in numbers if not is_discarded(at[number])]
     kept = {one.number for one in dropped if one.signal.startswith(_DELIVERED_ONCE)}
-    reason = str(fields["reason"])
-    if "cause" not in fields:
-        fields["cause"] = released_messages.replay_cause(reason)
-        fields["differs_from"] = released_messages.entry_with_other_data(reason)
-    return RunChange(
+    change = RunChange(
         task_id=task_id,
         note=position,
-        reason=reason,
-        cause=str(fields["cause"]),
-        differs_from=int(fields.get("differs_from", 0)),
+        reason=str(fields["reason"]),
         pairs=tuple((str(one["call"]), at[one["recorded"]]) for one in fields["pairs"]),
         later=tuple(at[number] for number in fields["later"]),
         discards=tuple(one for one in dropped if one.number not in kept),
@@ -123,6 +117,9 @@ def change_in(
         passes=tuple(at[number] for number in sorted({*fields["passes"], *kept})),
         rejections=tuple(one for one in entries if one.signal in names and _is_rejection(one)),
     )
+    if "cause" not in fields:
+        return change
+    return CodedChange.of(change, str(fields["cause"]), int(fields.get("differs_from", 0)))
 
 
 def _is_rejection(entry: JournalEntry) -> bool:
