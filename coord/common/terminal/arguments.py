@@ -1,7 +1,8 @@
 """How the words of a command line are divided between options and arguments.
 
 Options may appear anywhere before `--`, including among the arguments of a program that the command
-runs. Scripts depend on that, so such an option causes a warning rather than an error."""
+runs, and an option's value may be any word. Scripts depend on both, so a likely mistake causes a
+warning rather than an error."""
 
 from __future__ import annotations
 
@@ -17,6 +18,7 @@ from coord.common.terminal.text import printable
 _NEGATIVE_NUMBER: Final = re.compile(r"-\.?\d[\d.,_]*(?:[eE][-+]?\d+)?")
 _LONG_OPTION: Final = re.compile(r"--[a-z][\w-]*")
 _PROGRAM: Final = "command"  # the name of the parameter that takes a program and its arguments
+_PREVIEW: Final = "--dry-run"  # as a value, it would turn a preview into the change itself
 _KEY: Final = "coord.words"
 
 
@@ -28,7 +30,8 @@ class Words:
     arguments: list[str] = field(default_factory=list)
     places: list[tuple[str, int]] = field(default_factory=list)
     lacks_value: bool = False
-    swallowed: tuple[str, str | None] | None = None  # an option whose value is another option
+    # Each option whose value is the name of another option, with that value.
+    swallowed: list[tuple[str, str]] = field(default_factory=list)
 
     @property
     def separator_at(self) -> int:
@@ -44,10 +47,11 @@ class WordsCommand(TyperCommand):
         """Move the arguments after a `--` if the parser would mistake one for an option."""
         params = self.get_params(ctx)
         words = ctx.meta[_KEY] = _divide(args, params)
-        if words.swallowed and not ctx.resilient_parsing:
-            name, value = words.swallowed
-            joined = f"{name}{'=' * name.startswith('--')}{value}"
-            ctx.fail(f"{name} needs a value before {value}; if that is its value, write {joined}")
+        for name, value in () if ctx.resilient_parsing else words.swallowed:
+            remedy = f"if that is its value, write {name}{'=' * name.startswith('--')}{value}"
+            if value == _PREVIEW:
+                ctx.fail(f"{name} needs a value before {value}; {remedy}")
+            _warn(f"{name} takes {value} as its value, so that option has no effect; {remedy}")
         if any(one.required for one in params if one.param_type_name == "argument") and any(
             map(_NEGATIVE_NUMBER.fullmatch, words.arguments)
         ):
@@ -69,15 +73,16 @@ def warn_of_taken_options(ctx: Any, program: list[str] | None) -> None:
     start = len(words.arguments) - len(program)
     taken = dict.fromkeys(name for name, before in words.places if before > start)
     if taken:
-        sys.stderr.write(
-            printable(
-                f"warning: {ctx.command_path} takes {' and '.join(taken)} for itself, so"
-                f" {program[0]!r} does not receive {'it' if len(taken) == 1 else 'them'}; put this"
-                f" command's own options first, then --, then {program[0]!r} and its arguments"
-            )
-            + "\n"
+        _warn(
+            f"{ctx.command_path} takes {' and '.join(taken)} for itself, so"
+            f" {program[0]!r} does not receive {'it' if len(taken) == 1 else 'them'}; put this"
+            f" command's own options first, then --, then {program[0]!r} and its arguments"
         )
-        sys.stderr.flush()
+
+
+def _warn(message: str) -> None:
+    sys.stderr.write(printable(f"warning: {message}") + "\n")
+    sys.stderr.flush()
 
 
 def dash_hint(ctx: Any, unknown_option: str) -> str:
@@ -105,8 +110,8 @@ def _divide(args: list[str], params: list[Any]) -> Words:
         else:
             name, needs_value = _option_in(word, valued)
             value = next(rest, None) if needs_value else None
-            if value in long_names:  # as after an unset variable in `--reason $WHY --dry-run`
-                words.swallowed = name, value
+            if value is not None and value in long_names:  # as in `--payload $UNSET --wait`
+                words.swallowed.append((name, value))
             words.places.append((name, len(words.arguments)))
             words.options += [word] if value is None else [word, value]
             words.lacks_value = needs_value and value is None

@@ -100,7 +100,7 @@ def test_a_second_lock_name_is_not_a_program(cli, monkeypatch):
     assert cli("lock", "acquire", "a", "b", "--shared", "--", "echo").err == f"error: {FAILURE}\n"
 
 
-def test_an_option_is_not_taken_for_the_value_of_another(cli, parsed):
+def test_a_preview_is_not_taken_for_the_value_of_another_option(cli, parsed):
     refused = cli("task", "bulk", "delete", "--queue", "q", "--reason", "--dry-run", "--yes")
     assert refused.code == 2
     assert "--reason needs a value before --dry-run" in refused.err
