@@ -9,16 +9,17 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import replace
 from stat import S_ISREG
 from typing import Final, NamedTuple
 
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note
 from coord.cli.remote import Remote
-from coord.cli.tasks.jsonl import BadLineError, Defaults, task_of
+from coord.cli.tasks.jsonl import BadLineError, Defaults, rounded_payload, task_of
 from coord.cli.tasks.read_ahead import LONGEST_LINE, LineReader, LineTooLongError
 from coord.cli.tasks.task_types import warn_of_unknown_types
-from coord.client import Client, TaskSpec
+from coord.client import Client, SubmittedTask, TaskSpec
 from coord.client.transport.errors import (
     CoordError,
     FailedPreconditionError,
@@ -38,10 +39,11 @@ _NUMBERS_BYTES: Final = 200  # the most bytes that the numbers of a task take in
 
 
 class Line(NamedTuple):
-    """A task and the number of its line."""
+    """A task, and the number and text of its line."""
 
     number: int
     task: TaskSpec
+    text: str
 
 
 class Batch:
@@ -124,7 +126,7 @@ class BulkSubmit:
     def _line(self, reader: LineReader, text: str) -> Line:
         if problem := reader.problem_in(text):
             raise BadLineError(problem)
-        return Line(reader.number, task_of(text, reader.number, self._defaults))
+        return Line(reader.number, task_of(text, reader.number, self._defaults), text)
 
     async def _submit(self, lines: Sequence[Line]) -> None:
         """Submit these lines together. If the cluster refuses them because of one, submit those
@@ -133,19 +135,26 @@ class BulkSubmit:
         self._all_have_keys &= all(line.task.idempotency_key for line in lines)
         try:
             done = await self._client.tasks.submit_many([line.task for line in lines])
-        except (InvalidArgumentError, FailedPreconditionError):
-            if len(lines) == 1:
-                raise
-            middle = len(lines) // 2
-            await self._submit(lines[:middle])
-            await self._submit(lines[middle:])
-            return
+        except (InvalidArgumentError, FailedPreconditionError) as error:
+            if middle := len(lines) // 2:
+                await self._submit(lines[:middle])
+                await self._submit(lines[middle:])
+                return
+            done = await self._repeat_rounded(lines[0], error)
         self.submitted += len(done)
         for line in lines:
             if len(self.types) < _MAX_CHECKED_TYPES:
                 self.types.add((line.task.queue, line.task.type))
         self.existed += sum(task.existed for task in done)
         self._next_line, self._under_way = lines[-1].number + 1, ()
+
+    async def _repeat_rounded(self, line: Line, error: CoordError) -> list[SubmittedTask]:
+        """Return the task that an earlier release created from this line, or raise `error`. That
+        release rewrote the numbers, so the line's idempotency key belongs to other bytes."""
+        payload = rounded_payload(line.text) if error.reason == "IDEMPOTENCY_CONFLICT" else None
+        if payload is None or payload == line.task.payload:
+            raise error
+        return await self._client.tasks.submit_many([replace(line.task, payload=payload)])
 
     def _ended(self, why: str, code: int = 1, *, in_doubt: bool = False) -> CommandError:
         """Return the error, with what was submitted before it and how to go on."""

@@ -56,6 +56,16 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
     return TaskSpec.of(queue, payload, cast("TaskOptions", options))
 
 
+def rounded_payload(line: str) -> bytes | None:
+    """Return the payload of a valid line as releases up to 0.8.0 submitted it, with its numbers
+    converted to floats. Return None if the line has no JSON payload that they accepted."""
+    value = json.loads(line).get("payload", "")
+    try:
+        return None if isinstance(value, str) else _as_json(value).encode()
+    except ValueError:  # a number beyond the range of floats
+        return None
+
+
 def _object(line: str) -> dict[str, Any]:
     try:
         found = json.loads(line, parse_float=exact_json.Number)
