@@ -449,7 +449,8 @@ def _short(text: str) -> str:
 
 
 def shown_value(name: str, data: bytes) -> Json:
-    """Return stored bytes under a key that says what form they have."""
+    """Return stored bytes under a key that says what form they have. JSON with a number that a
+    float would round is also returned as text."""
     if not data:
         return {}
     encoding = _prose_encoding(data[:MAX_VALUE_BYTES])
@@ -462,11 +463,12 @@ def shown_value(name: str, data: bytes) -> Json:
     except UnicodeDecodeError:
         return {f"{name}_base64": base64.b64encode(data).decode()}
     try:
-        value = json.loads(text, parse_float=float_if_exact)
+        value = json.loads(text)
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()  # what MCP can carry
-    except (TypeError, ValueError, RecursionError):
+        is_exact = json.loads(text, parse_float=float_if_exact) == value
+    except (ValueError, RecursionError):
         return {f"{name}_text": text} | guess
-    return {name: value} | guess
+    return {name: value} | ({} if is_exact else {f"{name}_text": text}) | guess
 
 
 def _prose_encoding(start: bytes) -> str:

@@ -394,7 +394,10 @@ def _refusal(holder: str, error: BusyLockError) -> Json:
 
 def _shown(name: str, data: bytes) -> Json:
     """Return plain text under the same key as JSON, which is the one that the descriptions name."""
-    return {key.removesuffix("_text"): value for key, value in shown_value(name, data).items()}
+    shown = shown_value(name, data)
+    if name in shown:
+        return shown
+    return {key.removesuffix("_text"): value for key, value in shown.items()}
 
 
 def _row(text: str) -> str:

@@ -33,7 +33,7 @@ def test_other_objects_are_rejected():
         dumps([Number("1.0"), set()])
 
 
-def test_an_mcp_tool_shows_a_long_number_as_text():
+def test_an_mcp_tool_also_shows_a_long_number_as_text():
     assert shown_value("result", b"[19.90]") == {"result": [19.9]}
     long = "[1.123456789012345678]"
-    assert shown_value("result", long.encode()) == {"result_text": long}
+    assert shown_value("result", long.encode()) == {"result": json.loads(long), "result_text": long}
