@@ -171,8 +171,26 @@ def test_gemini_has_the_same_price_in_json_as_in_its_client() -> None:
 def test_usage_with_unknown_counts_is_unpriced(usage: object, tokens: int) -> None:
     call = describe(usage, "gpt-5", "")
     assert (call["input_tokens"] + call["output_tokens"], call["nano_usd"]) == (tokens, None)
-    set_price("gpt-5", input=1, output=2)
+    set_price("gpt-5", input=1, output=2, cache_read=0.1)
     assert micro_usd("gpt-5", usage) is None
+
+
+@pytest.mark.parametrize(
+    ("usage", "output_rate", "price"),
+    [
+        ({**PLAIN, "cached_prompt_tokens": 900, "total_tokens": 1_100}, 2, 1_200),  # CrewAI
+        ({**PLAIN, "cached_prompt_tokens": 900}, 1, None),
+        ({**PLAIN, "citation_tokens": 5_000, "total_tokens": 6_100}, 1, 6_100),
+        ({**PLAIN, "citation_tokens": 5_000, "total_tokens": 6_100}, 2, None),
+        ({"total_tokens": 5_110}, 1, 5_110),  # embeddings
+        ({"total_tokens": 5_110}, 2, None),
+    ],
+)
+def test_an_own_price_applies_if_unknown_counts_cannot_change_it(
+    usage: dict, output_rate: int, price: int | None
+) -> None:
+    set_price("own", input=1, output=output_rate)
+    assert micro_usd("own", usage) == price
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,8 @@ from typing import Final, NamedTuple
 from genai_prices import Usage, calc_price
 from genai_prices.data_snapshot import get_snapshot
 
+from coord.integrations.model_calls.tokens import Known
+
 # Models that only their makers can run, with the prefixes that gateways and clouds add. The list
 # errs on the side of leaving a model unpriced.
 _CLOSED_MODEL: Final = re.compile(
@@ -78,12 +80,17 @@ def set_price(
     _overrides[model] = _Rates(*(Decimal(str(rate)) for rate in rates))
 
 
-def own_price(counts: Counter[str], model: str) -> Decimal | None:
-    """Return the dollars according to `set_price`, or None if it has not named the model."""
+def own_price(counts: Counter[str], model: str, known: Known = Known.EVERY_KIND) -> Decimal | None:
+    """Return the dollars according to `set_price`. Return None if it has not named the model, or
+    has different rates for tokens that `counts` cannot tell apart."""
     matches = [one for one in tuple(_overrides) if one == model or fnmatchcase(model, one)]
     if not matches:
         return None
     rates = _overrides[model if model in matches else max(matches, key=len)]
+    if known < Known.EVERY_KIND and not rates.input == rates.cache_read == rates.cache_write:
+        return None
+    if known < Known.INPUT_AND_OUTPUT and (known < Known.TOTAL or rates.input != rates.output):
+        return None
     read, written = counts["cache_read_tokens"], counts["cache_write_tokens"]
     uncached = max(0, counts["input_tokens"] - read - written)
     of_input = uncached * rates.input + read * rates.cache_read + written * rates.cache_write

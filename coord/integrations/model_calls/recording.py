@@ -14,9 +14,11 @@ from coord.client.durations import Duration, to_ms
 from coord.integrations.model_calls.budgets import Tokens
 from coord.integrations.model_calls.prices import ListPrices, list_price, own_price
 from coord.integrations.model_calls.tokens import (
+    Known,
     advisors_in,
     counts_of,
     field,
+    known_despite_unknown_counts,
     searches_in,
     totals_of,
     unknown_counts,
@@ -121,11 +123,11 @@ def describe(
 def _price(
     reported: object, counts: Counter[str], models: list[str], provider: str, is_listed: bool
 ) -> tuple[Decimal | None, str]:
-    is_understood = not _unknown_in(reported)
-    for model in models if is_understood else ():
-        if (usd := own_price(counts, model)) is not None:
+    usage, is_understood = usage_in(reported), not _unknown_in(reported)
+    known = Known.EVERY_KIND if is_understood else known_despite_unknown_counts(usage)
+    for model in models:
+        if (usd := own_price(counts, model, known)) is not None:
             return usd, provider
-    usage = usage_in(reported)
     # Other gateways also report 0 if they do not know the price.
     is_free = provider == "openrouter" and field(usage, "cost") == 0 and not field(usage, "is_byok")
     # Pydantic AI's cost is a list price too, which it takes from any vendor of the model.

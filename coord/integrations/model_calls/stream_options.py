@@ -13,7 +13,7 @@ from typing import Any, Final
 from coord.integrations.model_calls import errors
 
 _OPTION_NAMES: Final = (b"stream_options", b"include_usage")
-_INVALID: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
+_TIMEOUTS: Final = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.GATEWAY_TIMEOUT, 524)
 _MAX_SERVERS: Final = 256
 
 _rejecting: set[tuple[str, str]] = set()  # the URLs and models that are no longer asked
@@ -76,7 +76,8 @@ class StreamOptions:
         if self.may_have_caused(response):
             self._was_named = any(name in response.content for name in _OPTION_NAMES)
             # The application has not chosen the option, and could not tell why its call fails.
-            is_suspect = self._added is Asks.VISIBLE and response.status_code in _INVALID
+            # A simple server may answer an unknown field with any status, often 500.
+            is_suspect = self._added is Asks.VISIBLE and response.status_code not in _TIMEOUTS
             self._was_rejected = self._was_named or is_suspect
             return self._was_rejected
         # An error may also name the option because it quotes the request, so this takes a success.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import functools
 import re
 from collections import Counter
@@ -31,6 +32,7 @@ _NOVA_NAMES: Final = {
 _CAMEL_CASE: Final = frozenset(
     ["inputTokens", "outputTokens", "totalTokens", "promptTokenCount", "totalTokenCount"]
 )
+_TOTALS: Final = ("total_tokens", "total_token_count")
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _COUNT: Final = re.compile(r"(?!_|max_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
 SEARCH_ITEMS: Final = {"web_search_call": "web_searches", "file_search_call": "storage_searches"}
@@ -115,7 +117,7 @@ _KNOWN: Final = frozenset(
         *_GEMINI_INPUT,
         *_GEMINI_OUTPUT,
         *("input_tokens", "output_tokens", "prompt_tokens", "completion_tokens"),
-        *("total_tokens", "total_token_count", "total_tool_use_tokens", "initial_input_tokens"),
+        *(*_TOTALS, "total_tool_use_tokens", "initial_input_tokens"),
         "prompt_cache_miss_tokens",  # DeepSeek's name for the rest of the input
         *_NOVA_NAMES,
     ]
@@ -225,6 +227,26 @@ def unknown_counts(usage: object) -> list[str]:
         if isinstance(amount := field(usage, name), int | float) and amount > 0
     ]
     return unknown or (["a part of the total"] if _parts_of(usage)[2] else [])
+
+
+class Known(enum.IntEnum):
+    """Which numbers of tokens are certain. Each member includes the earlier ones."""
+
+    NOTHING = enum.auto()
+    TOTAL = enum.auto()
+    INPUT_AND_OUTPUT = enum.auto()
+    EVERY_KIND = enum.auto()
+
+
+def known_despite_unknown_counts(usage: object) -> Known:
+    """Return what is certain about a usage with `unknown_counts`. If its input and output add up to
+    its total, those counts only break them down."""
+    fields = _normalized(usage)
+    if not any(field(fields, name) for name in _TOTALS):
+        return Known.NOTHING
+    # Without the total, its unexplained rest cannot be taken for output.
+    parts = {name: field(fields, name) for name in _names_in(fields) if name not in _TOTALS}
+    return Known.INPUT_AND_OUTPUT if totals_of(parts) == totals_of(usage) else Known.TOTAL
 
 
 def counts_of(usage: object) -> Counter[str]:

@@ -114,6 +114,8 @@ async def test_a_program_can_decline(cluster: LocalCluster, where: str) -> None:
         ((400, NAMED), [True, False, False]),
         ((500, NAMED), [True, False, False]),
         ((422, "Invalid request"), [True, False, True, False]),  # the cause is uncertain
+        ((500, "Internal Server Error"), [True, False, True, False]),
+        ((403, "Field not allowed"), [True, False, True, False]),
     ],
 )
 async def test_a_server_may_reject_the_option(
