@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.compat.snippet_tests import snippet_tests
 from tests.support.old_build import RELEASES, ROOT, why_missing
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1_800)]
@@ -35,6 +36,17 @@ TESTS = {
         "tests/integration/test_multi_cluster_example.py",
     ],
 }
+# Other tests that run a page's snippets or an example are found in these folders. The release's
+# tests of deploy/ are left out, because they would only test the release's own files.
+FOLDERS = ("adapters", "e2e", "integration", "security", "typescript", "unit", "web")
+# This runs no snippet. It compares a page with the doctor's checks, to which a release may add.
+NO_SNIPPET = "tests/unit/cli/test_doctor.py::test_every_check_is_tested_and_documented"
+# The release's test helpers import this private constant, which has moved. No page or example does.
+MOVED = (
+    "from coord.client import journal_types\n"
+    "from coord.common import released_messages\n"
+    "journal_types.CHANGED_REASON = released_messages.CHANGED\n"
+)
 
 
 @pytest.fixture(scope="module")
@@ -49,14 +61,27 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for path in ROOT.iterdir():
         if path.name not in (*RELEASED, ".git"):
             (folder / path.name).symlink_to(path)
+    (folder / "moved_names.py").write_text(MOVED)
     return folder
 
 
 @pytest.mark.parametrize("part", TESTS)
 def test_the_tests_of_the_release_pass(tree: Path, part: str) -> None:
+    run(tree, TESTS[part])
+
+
+@pytest.mark.parametrize("folder", FOLDERS)
+def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) -> None:
+    listed = (NO_SNIPPET, *[one for part in TESTS.values() for one in part])
+    found = [one for one in snippet_tests(tree, f"tests/{folder}") if not one.startswith(listed)]
+    assert found
+    run(tree, found)
+
+
+def run(tree: Path, tests: list[str]) -> None:
     options = ["-q", "--tb=short", "--show-capture=no", "-pno:cacheprovider", "-mnot long"]
     ended = subprocess.run(
-        [sys.executable, "-m", "pytest", *options, *TESTS[part]],
+        [sys.executable, "-m", "pytest", "-pmoved_names", *options, *tests],
         cwd=tree,
         env=os.environ | {"PYTHONPATH": str(tree)},
         capture_output=True,
