@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import copy
+import io
 import json
 import pickle
 import shlex
 from collections.abc import Awaitable, Callable
+from contextlib import redirect_stdout, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from coord.cli.exits import CommandError
-from coord.client import RunChange
+from coord.client import RunChange, TaskState
 from coord.client.tasks.resolving import change_in
 from coord.common.released_messages import LOST_LOCK
 from coord.integrations.mcp.worker import _shown
@@ -83,6 +85,32 @@ async def test_a_task_may_fail_with_the_stderr_of_a_process(
     (task,) = await cluster.client.tasks.claim(["q"])
     await cluster.client.tasks.fail(task, stderr)
     assert (await cluster.client.tasks.get(task.task_id)).last_error == stored
+
+
+class Head(io.StringIO):
+    """An unbuffered pipe whose reader leaves after so many writes."""
+
+    def __init__(self, writes: int) -> None:
+        super().__init__()
+        self._writes = writes
+
+    def write(self, text: str) -> int:
+        self._writes -= bool(text)
+        if text and self._writes < 0:
+            raise BrokenPipeError
+        return super().write(text)
+
+
+@pytest.mark.parametrize("payload", [b"x", b"line\n" * 5_000], ids=["short", "long"])
+@pytest.mark.parametrize(("writes", "state"), [(1, TaskState.CLAIMED), (0, TaskState.READY)])
+async def test_a_claim_stays_if_its_reader_takes_only_the_handle(
+    cluster: LocalCluster, payload: bytes, writes: int, state: TaskState
+) -> None:
+    task_id = (await cluster.client.tasks.submit("q", payload)).task_id
+    with redirect_stdout(Head(writes)) as pipe, suppress(BrokenPipeError):
+        await Shell(cluster.client.endpoints).coord("task", "claim", "-q", "q")
+    assert pipe.getvalue().startswith("handle") == bool(writes)
+    assert (await cluster.client.tasks.get(task_id)).state is state
 
 
 async def test_json_lines_that_the_release_submitted_are_recognized(

@@ -7,9 +7,12 @@ an outage, so it tries for a few seconds, and then names the session that it had
 from __future__ import annotations
 
 import asyncio
+import io
 import signal
+import sys
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, redirect_stdout
+from typing import Final
 
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote
@@ -20,9 +23,11 @@ from coord.common.advice import cited
 from coord.common.terminal.systems import is_posix
 from coord.embedded.repository import current_worktree
 
+_START_CHARS: Final = 1_024  # has the handle, and fits into one atomic write to a pipe
+
 
 @asynccontextmanager
-async def acquiring(cli: Remote) -> AsyncIterator[HoldingSessions]:
+async def acquiring(cli: Remote) -> AsyncIterator[UndoableSessions]:
     """Yield the sessions in which to acquire. New ones stay open only if the block succeeds, so the
     block must also print the result."""
     labels = {"worktree": worktree_label(current_worktree())}
@@ -35,6 +40,26 @@ async def acquiring(cli: Remote) -> AsyncIterator[HoldingSessions]:
             except BaseException:
                 await _undo(sessions)
                 raise
+
+
+@contextmanager
+def reporting(sessions: UndoableSessions) -> Iterator[None]:
+    """Print what the block prints. If a reader such as `head -1` takes only the start of it, that
+    reader has the result, so the sessions stay open."""
+    if sys.stdout is None or sys.stdout.isatty():
+        yield
+        return
+    with redirect_stdout(io.StringIO()) as printed:
+        yield
+    text = printed.getvalue()
+    sys.stdout.write(text[:_START_CHARS])
+    sys.stdout.flush()
+    try:
+        sys.stdout.write(text[_START_CHARS:])
+        sys.stdout.flush()
+    except BrokenPipeError:
+        sessions.created.clear()
+        raise
 
 
 async def _undo(sessions: UndoableSessions) -> None:

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from coord.cli.exits import LOST, NOTHING_TO_DO, CommandError
-from coord.cli.holdings.acquiring import acquiring
+from coord.cli.holdings.acquiring import acquiring, reporting
 from coord.cli.keys.grants import LONGEST_WAIT_MS, this_process
 from coord.cli.output import Lines, bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote
@@ -72,7 +72,8 @@ async def claim(
         )
         if found is None:
             raise CommandError(f"no task is ready in queue {queue!r}", NOTHING_TO_DO)
-        _report_claim(cli, queue, found)
+        with reporting(sessions):
+            _report_claim(cli, queue, found)
 
 
 def _report_claim(cli: Remote, queue: str, found: Claim) -> None:

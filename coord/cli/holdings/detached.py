@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from coord.cli.exits import LOST, USAGE, CommandError
-from coord.cli.holdings.acquiring import acquiring
+from coord.cli.holdings.acquiring import acquiring, reporting
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote
 from coord.client import Client
@@ -88,7 +88,8 @@ async def acquire(
                 held = await attempt(wait_ms)
         except BusyLockError as error:
             raise CommandError(f"nothing was locked: {error}") from None
-        _report(cli, locks, held, ttl_ms)
+        with reporting(sessions):
+            _report(cli, locks, held, ttl_ms)
 
 
 def _report(cli: Remote, locks: Wanted, held: lock_sets.LockSet, ttl_ms: int | None) -> None:
