@@ -154,6 +154,8 @@ def run() -> int:
         return REFUSED
     except OSError as error:
         failure = CommandError(os_reason(error))
+    except EOFError as error:
+        failure = CommandError(f"unexpected end of data: {error}".removesuffix(": "))
     except KeyboardInterrupt:
         return INTERRUPTED
     complain(str(failure))

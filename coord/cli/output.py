@@ -18,6 +18,7 @@ from coord.cli.common import Format
 from coord.cli.exits import USAGE, CommandError
 from coord.common.escapes import escape_text, json_text
 from coord.common.terminal.layout import Column, Lines, Printer
+from coord.common.terminal.stdout import data_output, print_stderr
 from coord.common.terminal.text import duration, printable
 
 __all__ = ["Column", "Format", "Lines", "Output", "duration", "printable"]
@@ -55,11 +56,11 @@ class Output:
         return self._printer.has_proposed
 
     def json(self, value: Mapping[str, Any]) -> None:
-        sys.stdout.write(json_text(value, indent=2) + "\n")
+        data_output().write(json_text(value, indent=2) + "\n")
 
     def json_line(self, value: Mapping[str, Any]) -> None:
         """Print an object as one line of JSON Lines."""
-        sys.stdout.write(json_text(value) + "\n")
+        data_output().write(json_text(value) + "\n")
 
     def json_list(self, key: str) -> JsonList:
         """Return an object with one list under this key, which is printed item by item."""
@@ -92,12 +93,12 @@ class JsonList:
     def add(self, value: Mapping[str, Any]) -> None:
         """Print the next item."""
         text = json_text(value, indent=2).replace("\n", "\n    ")
-        sys.stdout.write(f"{self._before}\n    {text}")
+        data_output().write(f"{self._before}\n    {text}")
         self._before, self._is_empty = ",", False
 
     def end(self) -> None:
         """Print what comes after the last item."""
-        sys.stdout.write(f"{self._before}]\n}}\n" if self._is_empty else "\n  ]\n}\n")
+        data_output().write(f"{self._before}]\n}}\n" if self._is_empty else "\n  ]\n}\n")
 
 
 def utc_time(unix_ms: int) -> str:
@@ -110,17 +111,17 @@ def utc_time(unix_ms: int) -> str:
 
 def note(message: str) -> None:
     """Print one line on standard error that is not an error."""
-    sys.stderr.write(f"{printable(message)}\n")
-    sys.stderr.flush()
+    print_stderr(printable(message))
 
 
 def raw(value: bytes) -> None:
     """Write exactly these bytes to a pipe or a file. On a terminal, escape control characters."""
-    if sys.stdout.isatty():
+    stream = data_output()
+    if stream.isatty():
         value = escape_text(value.decode(errors="replace")).encode()
-    sys.stdout.flush()
-    sys.stdout.buffer.write(value)
-    sys.stdout.buffer.flush()
+    stream.flush()
+    stream.buffer.write(value)
+    stream.buffer.flush()
 
 
 def as_text(value: bytes) -> tuple[str, str]:

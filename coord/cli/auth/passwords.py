@@ -6,6 +6,8 @@ from __future__ import annotations
 import getpass
 import sys
 
+import typer
+
 from coord.cli.exits import USAGE, CommandError
 from coord.common.textfiles import TextFileError, read_lines, standard_input
 
@@ -18,12 +20,19 @@ def ask_password(prompt: str = "Password: ", *, twice: bool = False) -> str:
     if not sys.stdin.isatty():
         password = _first_line()
     else:
-        password = getpass.getpass(prompt)
-        if twice and password != getpass.getpass("Repeat the password: "):
+        password = _typed(prompt)
+        if twice and password != _typed("Repeat the password: "):
             raise CommandError("the passwords do not match; nothing was changed")
     if not password:
         raise CommandError("no password given: type it, or pass it on standard input", USAGE)
     return password
+
+
+def _typed(prompt: str) -> str:
+    try:
+        return getpass.getpass(prompt)
+    except EOFError:  # Ctrl-D
+        raise typer.Abort from None
 
 
 def _first_line() -> str:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import csv
 import io
 import re
-import sys
 from decimal import Decimal
 from typing import Final
 
 from coord.cli.output import printable
 from coord.client import Cost, CostReport
+from coord.common.terminal.stdout import data_output
 
 _COUNTS: Final = tuple(name for name in Cost._fields if name != "nano_usd")
 _COLUMNS: Final = ("kind", "usd", *_COUNTS, "budget", "amount")
@@ -34,9 +34,10 @@ def write_csv(report: CostReport, by: str) -> None:
         writer.writerow([_text(one.key), one.kind, *zeros, _text(one.budget), one.amount])
     # Without a byte order mark, Excel assumes a legacy encoding.
     encoded = text.getvalue().encode("utf-8" if text.getvalue().isascii() else "utf-8-sig")
-    sys.stdout.flush()
-    sys.stdout.buffer.write(encoded)
-    sys.stdout.buffer.flush()
+    stream = data_output()
+    stream.flush()
+    stream.buffer.write(encoded)
+    stream.buffer.flush()
 
 
 def _text(value: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
@@ -37,6 +36,7 @@ from coord.client import Client, HistoryGap, NotFoundError, RunDetails
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.turns import earlier_turns, restarts_in
 from coord.common.terminal.options import whole
+from coord.common.terminal.stdout import data_output
 
 
 class Form(StrEnum):
@@ -180,7 +180,7 @@ async def _matching(
 @contextmanager
 def _destination(path: Path | None) -> Iterator[IO[str]]:
     if path is None:
-        yield sys.stdout
+        yield data_output()
         return
     try:
         is_special = path.exists() and not path.is_file()  # such as a pipe

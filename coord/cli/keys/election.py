@@ -22,10 +22,10 @@ from coord.cli.keys.grants import (
     show_names,
     this_process,
     value_text,
+    warn_of_command,
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
-from coord.common.terminal.arguments import warn_of_taken_options
 from coord.common.terminal.options import whole
 
 app = group("election", "Leader elections.")
@@ -52,7 +52,7 @@ async def campaign(
     """Wait to become the leader, and lead while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_taken_options(ctx, command)
+    warn_of_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.elections.lead(name, value, holder=this_process(), wait_ms=wait_ms)
         code = await keep(cli, "election", holding, command, ttl_ms)

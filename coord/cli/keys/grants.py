@@ -28,6 +28,7 @@ from coord.client import (
     WaitLink,
 )
 from coord.common.advice import command_line
+from coord.common.terminal.arguments import warn_of_taken_options, words_of
 from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
@@ -63,6 +64,18 @@ Prefix = Annotated[str, typer.Option(metavar="TEXT", help="Filter by name prefix
 Value = Annotated[
     str, typer.Option(metavar="TEXT", help="Text that observers see, such as an address.")
 ]
+
+
+def warn_of_command(ctx: typer.Context, command: list[str] | None) -> None:
+    """Warn if the command to run has lost options, or is missing, as after `-- $UNSET`. Neither is
+    an error, because scripts may rely on it."""
+    warn_of_taken_options(ctx, command)
+    words = words_of(ctx)
+    if not command and words.separator_at == len(words.arguments):
+        note(
+            f"warning: no command follows --, so {ctx.command_path} continues until it is"
+            " interrupted; add the command, or remove --"
+        )
 
 
 async def keep(

@@ -20,10 +20,10 @@ from coord.cli.keys.grants import (
     show_holders,
     show_names,
     this_process,
+    warn_of_command,
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
-from coord.common.terminal.arguments import warn_of_taken_options
 
 app = group("group", "Group membership for service discovery.")
 
@@ -43,7 +43,7 @@ async def join(
     """Be a member of a group while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_taken_options(ctx, command)
+    warn_of_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.groups.member(name, value, holder=holder or this_process())
         code = await keep(cli, "group", holding, command, ttl_ms)

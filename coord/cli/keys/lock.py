@@ -27,6 +27,7 @@ from coord.cli.keys.grants import (
     task_json,
     this_process,
     waiting_text,
+    warn_of_command,
 )
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote, group, remote
@@ -47,7 +48,7 @@ from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.transport.errors import LockNotAcquiredError
 from coord.common.advice import command_line
-from coord.common.terminal.arguments import warn_of_taken_options, words_of
+from coord.common.terminal.arguments import words_of
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -132,7 +133,7 @@ async def acquire(
     if path or purpose:
         raise CommandError("--path and --purpose need --detach", USAGE)
     names, command = _names_and_command(words, separator_at)
-    warn_of_taken_options(ctx, command)
+    warn_of_command(ctx, command)
     holder = holder or this_process()
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         options: dict[str, Any] = {"holder": holder, "ttl_ms": ttl_ms, "wait_ms": wait_ms}

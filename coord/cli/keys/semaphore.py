@@ -23,10 +23,10 @@ from coord.cli.keys.grants import (
     show_names,
     this_process,
     waiting_text,
+    warn_of_command,
 )
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
-from coord.common.terminal.arguments import warn_of_taken_options
 from coord.common.terminal.options import whole
 
 app = group("semaphore", "Semaphores that limit concurrent access.")
@@ -46,7 +46,7 @@ async def acquire(
     """Take permits and hold them while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_taken_options(ctx, command)
+    warn_of_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.semaphores.hold(
             name, limit, permits=permits, holder=this_process(), wait_ms=wait_ms

@@ -6,12 +6,12 @@ runs. Scripts depend on that, so such an option causes a warning rather than an 
 from __future__ import annotations
 
 import re
-import sys
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from typer.core import TyperCommand
 
+from coord.common.terminal.stdout import print_stderr
 from coord.common.terminal.text import printable
 
 _NEGATIVE_NUMBER: Final = re.compile(r"-\.?\d[\d.,_]*(?:[eE][-+]?\d+)?")
@@ -69,15 +69,13 @@ def warn_of_taken_options(ctx: Any, program: list[str] | None) -> None:
     start = len(words.arguments) - len(program)
     taken = dict.fromkeys(name for name, before in words.places if before > start)
     if taken:
-        sys.stderr.write(
+        print_stderr(
             printable(
                 f"warning: {ctx.command_path} takes {' and '.join(taken)} for itself, so"
                 f" {program[0]!r} does not receive {'it' if len(taken) == 1 else 'them'}; put this"
                 f" command's own options first, then --, then {program[0]!r} and its arguments"
             )
-            + "\n"
         )
-        sys.stderr.flush()
 
 
 def dash_hint(ctx: Any, unknown_option: str) -> str:

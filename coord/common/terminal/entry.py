@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
 import typer
 
 from coord.common.terminal.arguments import dash_hint
-from coord.common.terminal.stdout import complete_output
+from coord.common.terminal.stdout import complete_output, print_stderr
 from coord.common.terminal.text import printable
 
 USAGE = 2
@@ -29,7 +28,9 @@ def run_app(app: typer.Typer, name: str) -> int:
     try:
         with complete_output():
             code = app(prog_name=name, standalone_mode=False)
-    except typer.Abort:
+    except typer.Abort as abort:
+        if isinstance(abort.__cause__, EOFError):  # Typer assumes that a prompt has raised it
+            raise abort.__cause__ from None
         return INTERRUPTED
     except _PARSER_ERROR as error:
         if _is_help(error):
@@ -40,7 +41,7 @@ def run_app(app: typer.Typer, name: str) -> int:
 
 def complain(message: str) -> None:
     """Print one line on standard error."""
-    sys.stderr.write(f"error: {printable(message)}\n")
+    print_stderr(f"error: {printable(message)}")
 
 
 def _is_help(error: Any) -> bool:

@@ -1,13 +1,17 @@
-"""Standard output that is written completely, or raises OSError."""
+"""Standard output that is written completely, or raises OSError.
+
+A stream that the shell has closed with `>&-` is None. Scripts close streams to silence a command,
+so text for people is then discarded with a warning, and only the loss of data is an error."""
 
 from __future__ import annotations
 
+import errno
 import io
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout, suppress
-from typing import Any
+from typing import Any, TextIO
 
 
 class _WholeWrites(io.FileIO):
@@ -20,11 +24,38 @@ class _WholeWrites(io.FileIO):
         return len(whole)
 
 
+class _Closed(io.TextIOBase):
+    """The replacement for a closed standard output."""
+
+    _has_warned = False
+
+    def write(self, text: str) -> int:
+        if text and not self._has_warned:
+            self._has_warned = True
+            print_stderr("warning: standard output is closed, so the output is discarded")
+        return len(text)
+
+
+def data_output() -> TextIO:
+    """Return standard output for JSON, a value or an export. Raises OSError if it is closed."""
+    stream: TextIO = sys.stdout
+    if isinstance(stream, _Closed):
+        raise OSError(errno.EBADF, "standard output is closed")
+    return stream
+
+
+def print_stderr(line: str) -> None:
+    """Print a line on standard error, unless that is closed."""
+    if sys.stderr is not None:
+        sys.stderr.write(f"{line}\n")
+        sys.stderr.flush()
+
+
 @contextmanager
 def complete_output() -> Iterator[None]:
     """Raise OSError unless everything that the block prints is written. If the block raises an
     error of its own, that one takes precedence."""
-    stream: Any = sys.stdout
+    stream: Any = _Closed() if sys.stdout is None else sys.stdout
     # Under PYTHONUNBUFFERED, text goes straight to a raw file, and partial writes are ignored.
     is_raw = type(getattr(stream, "buffer", None)) is io.FileIO
     if is_raw and sys.stdout is sys.__stdout__:

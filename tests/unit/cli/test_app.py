@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 from typer.main import get_group
 
 from coord.cli.app import whole_app
+from coord.cli.auth.passwords import ask_password
 from coord.cli.catalog import MODULES
 from tests.support.cli import Cli
 
@@ -57,3 +59,23 @@ def test_the_help_shows_how_to_claim_a_task_and_start_a_worker(monkeypatch, caps
     for words in commands:  # an unknown command or option would be an error
         assert cli(*words[1:], "--help").out.startswith(f"Usage: {' '.join(words[:3])} ")
     assert worker[:2] == ["agentnode", "run"]
+
+
+def test_an_unexpected_end_of_data_is_not_an_interrupt(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+    cli.client.replies["kv.put"] = EOFError("3 of 8 bytes read")
+    result = cli("kv", "put", "k", "v")
+    assert result.code == 1
+    assert result.err.strip() == "error: unexpected end of data: 3 of 8 bytes read"
+
+
+def test_ctrl_d_at_a_password_prompt_is_an_interrupt(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+    monkeypatch.setattr("sys.stdin", Mock(isatty=lambda: True))
+    monkeypatch.setattr("getpass.getpass", Mock(side_effect=EOFError))
+    cli.client.replies["kv.put"] = lambda *_, **__: ask_password()
+    assert cli("kv", "put", "k", "v").code == 130

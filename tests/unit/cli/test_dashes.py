@@ -94,6 +94,23 @@ def test_an_option_after_the_program_is_named(cli, command):
             assert cli(*command.good(), *words).err == f"error: {FAILURE}\n"
 
 
+@pytest.mark.parametrize("command", RUNNERS, ids=lambda one: one.path)
+def test_a_missing_program_is_reported(cli, command):
+    cli.client.replies |= dict.fromkeys(
+        ["locks.lock", "semaphores.hold", "elections.hold", "groups.hold"], FAILURE
+    )
+    warning, error = cli(*command.good(), "--").err.splitlines()
+    assert warning.startswith(f"warning: no command follows --, so {command.path} ")
+    assert error == f"error: {FAILURE}"
+    for words in ([], ["--", "echo", "--"]):
+        assert cli(*command.good(), *words).err == f"error: {FAILURE}\n"
+
+
+def test_a_name_after_the_dashes_needs_no_program(cli):
+    cli.client.replies["locks.lock"] = FAILURE
+    assert cli("lock", "acquire", "--", "-a").err == f"error: {FAILURE}\n"
+
+
 def test_a_second_lock_name_is_not_a_program(cli, monkeypatch):
     monkeypatch.setattr(_Group, "lock_all", _Group.lock, raising=False)
     cli.client.replies["locks.lock"] = FAILURE

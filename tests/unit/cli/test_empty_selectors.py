@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.cli import Cli
 from tests.support.empty_options import outcomes
+from tests.support.old_build import ROOT
 from tests.unit.cli.test_bad_input import ALL, GIVEN, REMOTE, is_argument, one_line, option_of
 
 READERS = """approvals check cost dead-letters explain export files find follow get graph history
@@ -118,3 +119,21 @@ def test_an_empty_value_is_accepted_if_another_names_the_target(line):
     words = shlex.split(line)
     is_option = words[-2].startswith("--") and words[-2] not in {"--unpin", "--all"}
     assert outcomes({line: (words[: -1 - is_option], words)}) == {line: "default"}
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "mailbox send m hello --id",
+        "task signal t1 go --id",
+        "topic publish t hello --id",
+        "workflow fork w node --id",
+        "workflow signal w go --id",
+        "workflow start stored --id",
+    ],
+)
+def test_an_empty_id_of_something_new_counts_as_not_given(line):
+    words = line.split()
+    assert outcomes({line: (words[:-1], [*words, ""])}) == {line: "default"}
+    manual = (ROOT / "docs/reference/cli-conventions.md").read_text()
+    assert f"`{words[-1]}`" in manual.partition("counts as not given")[2].partition("\n## ")[0]
