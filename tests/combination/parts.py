@@ -1,5 +1,6 @@
 """The base classes of origins, features and events. Each case gets new instances."""
 
+import contextlib
 import json
 import weakref
 
@@ -51,6 +52,10 @@ class Feature(Part):
 
     def declare(self, program) -> None:
         """Add handlers to `program.agent`."""
+
+    def around_call(self, ctx: Context, order: Order):
+        """Return an async context manager that encloses the call to the model, inside its step."""
+        return contextlib.nullcontext()
 
     def in_call(self, ctx: Context, call: Call) -> None:
         """Act inside the step that calls the model."""
@@ -109,8 +114,8 @@ class Origin(Part):
     async def wait(self, run: Run) -> None:
         await self.client.tasks.wait([run.root], timeout_ms=days(1))
 
-    async def cancel(self, run: Run) -> None:
-        await self.client.tasks.cancel(run.root)
+    async def cancel(self, run: Run, reason: str) -> None:
+        await self.client.tasks.cancel(run.root, reason)
 
     async def retry(self, run: Run) -> None:
         for task in reversed(list(run.tasks.values())):  # children first

@@ -1,5 +1,7 @@
 """The application that a case generates: two model calls, with the features around them."""
 
+from contextlib import AsyncExitStack
+
 from agentnode import Agent, Context, Result, Retry, days
 from tests.combination.parts import left_out
 from tests.combination.world import QUEUE, WORK, Answer, Order
@@ -54,7 +56,10 @@ class Program:
         return await ctx.step(model, order, stage)
 
     async def call_model(self, ctx: Context, order: Order, stage: str, minutes: int) -> str:
-        call = self.trial.model.begin(ctx, order, stage, self.release)
-        for feature in self.features:
-            feature.in_call(ctx, call)
-        return await self.trial.model.respond(call, minutes)
+        async with AsyncExitStack() as blocks:
+            for feature in self.features:
+                await blocks.enter_async_context(feature.around_call(ctx, order))
+            call = self.trial.model.begin(ctx, order, stage, self.release)
+            for feature in self.features:
+                feature.in_call(ctx, call)
+            return await self.trial.model.respond(call, minutes)

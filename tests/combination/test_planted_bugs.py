@@ -7,6 +7,7 @@ from uuid import uuid4
 import pytest
 
 from agentnode import days
+from coord.common import released_messages
 from coord.core.tasks.family import JobKind
 from tests.combination.catalog import LAWS
 from tests.combination.verdict import judge
@@ -53,6 +54,21 @@ BUGS = {
         "coord.core.tasks.covering.keep_turns",
         returns(None),
     ),
+    "no_turn_waits_for_a_long_delayed_child": (
+        "submit+cleanup+key+crash",
+        "coord.core.children.waiting.is_postponed",
+        returns(False),
+    ),
+    "the_reason_for_a_cancellation_is_free_text": (
+        "submit+cancel",
+        "coord.core.tasks.queries.error_cause",
+        lambda original, task: released_messages.error_cause(task.last_error),
+    ),
+    "a_block_without_a_charge_pays_its_cost": (
+        "submit+requests+crash",
+        "coord.client.limits.Limits.take",
+        lambda original, *args, **options: original(*args, **options | {"itemized": False}),
+    ),
     "a_paused_task_starts_nothing": (
         "submit+pause",
         "coord.core.children.controls.set_paused",
@@ -68,7 +84,7 @@ BUGS = {
         "coord.core.tasks.attempts.hard_budgets.obstacle_to_request",
         returns(None),
     ),
-    "a_completed_task_has_no_unread_signal": (
+    "exactly_the_unread_signals_are_reported": (
         "submit+approval+crash",
         "coord.core.explain.journal._unread",
         lambda original, tables, task, journal: dict.fromkeys(journal.approvals or (), 1),
@@ -238,3 +254,22 @@ async def test_a_worker_that_confirms_its_stop_too_early_is_caught(monkeypatch):
 async def test_a_lock_that_ignores_its_children_is_caught(monkeypatch):
     monkeypatch.setattr("agentnode.replay.calls.locks.Locks.numbers_around", lambda self: ())
     assert "had got the lock" in (await judge("submit+lock+strict+cancel")).report()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+async def test_an_unread_signal_that_is_not_reported_is_caught(monkeypatch):
+    monkeypatch.setattr("coord.core.explain.journal._unread", lambda *_: {})
+    assert (
+        "exactly_the_unread_signals_are_reported" in (await judge("submit+approval+crash")).broken
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("case", ["child+lock+middleware+restore", "submit+strict+fork"])
+async def test_a_parked_run_with_a_wrong_cause_is_caught(case, monkeypatch):
+    """The operators of these cases decide by the cause, and not by the message."""
+    assert (await judge(case)).passed
+    monkeypatch.setattr("coord.core.tasks.queries.return_cause", lambda task: "NEW_CALL")
+    assert "every_order_is_answered" in (await judge(case)).broken

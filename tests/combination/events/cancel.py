@@ -1,4 +1,4 @@
-"""A user cancels a run."""
+"""A user cancels a run, with a reason that imitates one of coord's own messages."""
 
 import asyncio
 from functools import partial
@@ -9,9 +9,10 @@ from tests.combination.parts import Event
 
 class Cancel(Event):
     name = "cancel"
+    reason = "no progress for 60000 ms"
 
     async def strike(self):
-        await self.trial.origin.cancel(self.run)
+        await self.trial.origin.cancel(self.run, self.reason)
         self.run.cancelled_at = self.trial.now()
 
     async def took_effect(self):
@@ -22,13 +23,14 @@ class Revive(Cancel):
     """All unfinished runs are cancelled by mistake, and retried newest first."""
 
     name = "revive"
+    reason = "its agent has continued without it"
     impossible = {"node": "a cancelled workflow cannot be resumed"}
 
     async def strike(self):
         trial = self.trial
         runs = [run for run in trial.runs if run.tasks and not run.tasks[run.root].finished]
         for run in reversed(runs):
-            await trial.origin.cancel(run)
+            await trial.origin.cancel(run, self.reason)
         await asyncio.sleep(10)
         for run in reversed(runs):
             run.retried = True

@@ -37,7 +37,7 @@ class Fork(Event):
     async def rerun_when_parked(self, task_id: str) -> None:
         """A strict fork does not discard a copied step that its new payload contradicts."""
         while not (task := await self.client.tasks.get(task_id)).finished:
-            if task.parked:
+            if task.parked and task.return_cause == "CHANGED_CODE":
                 await self.client.tasks.resolve(task_id, rerun=True)
                 return
             await asyncio.sleep(10)

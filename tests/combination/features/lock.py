@@ -43,9 +43,9 @@ class Lock(Feature):
         while True:
             await asyncio.sleep(150)
             for task in await self.client.tasks.list(QUEUE, limit=100_000):
-                if "no longer holds lock" in task.parked:
+                if task.parked and task.return_cause == "LOST_LOCK":
                     await self.client.tasks.resolve(task.task_id, rerun=True)
-                elif "was not repeated by the rerun" in task.parked:
+                elif task.parked and task.return_cause == "STALE_OUTCOME":
                     await self.client.tasks.resolve(task.task_id, keep=True)
 
     async def between_calls(self, ctx, program, answer):

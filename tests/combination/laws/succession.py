@@ -1,4 +1,4 @@
-"""The law that a run has stopped as a whole before its successor begins."""
+"""Laws about when the successor of a run begins."""
 
 
 def _late_children(trial, lock):
@@ -22,6 +22,8 @@ def _late_cleanups(trial, cleanup):
     starts = {call.task_id: call.began for call in reversed(trial.model.calls)}
     for task_id, at in cleanup.removals:
         old = trial.tasks[task_id]
+        if task_id in cleanup.postponed and old.state.name == "COMPLETED":
+            continue
         for new in trial.work if old.state.name in ("COMPLETED", "CANCELLED") else ():
             if (
                 _turns(old) & _turns(new)
@@ -36,3 +38,10 @@ async def nothing_of_a_run_acts_after_the_next_holder_has_begun(trial):
         for task_id, text in late(trial, trial.features[name]) if name in trial.features else ():
             if "after five minutes" not in trial.tasks[task_id].stop_error:
                 yield text
+
+
+async def no_turn_waits_for_a_long_delayed_child(trial):
+    if cleanup := trial.features.get("cleanup"):
+        for task in map(trial.tasks.get, cleanup.postponed):
+            if "after five minutes" in task.stop_error:
+                yield f"{task.task_id}: {task.stop_error}"

@@ -43,8 +43,8 @@ class WorkflowNode(Origin):
     async def wait(self, run):
         await self.client.workflows.wait(run.root)
 
-    async def cancel(self, run):
-        await self.client.workflows.cancel(run.root, grace_ms=1)
+    async def cancel(self, run, reason):
+        await self.client.workflows.cancel(run.root, reason, grace_ms=1)
 
     async def retry(self, run):
         await self.client.workflows.retry(run.root, "work")
