@@ -46,7 +46,7 @@ async def acquiring(cli: Remote) -> AsyncIterator[UndoableSessions]:
 def reporting(sessions: UndoableSessions) -> Iterator[None]:
     """Print what the block prints. If a reader such as `head -1` takes only the start of it, that
     reader has the result, so the sessions stay open."""
-    if sys.stdout is None or sys.stdout.isatty():
+    if sys.stdout.isatty() or not sys.stdout.writable():
         yield
         return
     with redirect_stdout(io.StringIO()) as printed:

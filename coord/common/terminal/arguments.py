@@ -7,12 +7,12 @@ warning rather than an error."""
 from __future__ import annotations
 
 import re
-import sys
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from typer.core import TyperCommand
 
+from coord.common.terminal.stdout import print_stderr
 from coord.common.terminal.text import printable
 
 _NEGATIVE_NUMBER: Final = re.compile(r"-\.?\d[\d.,_]*(?:[eE][-+]?\d+)?")
@@ -81,8 +81,7 @@ def warn_of_taken_options(ctx: Any, program: list[str] | None) -> None:
 
 
 def _warn(message: str) -> None:
-    sys.stderr.write(printable(f"warning: {message}") + "\n")
-    sys.stderr.flush()
+    print_stderr(printable(f"warning: {message}"))
 
 
 def dash_hint(ctx: Any, unknown_option: str) -> str:
