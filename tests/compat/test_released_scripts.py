@@ -18,6 +18,7 @@ from coord.cli.exits import CommandError
 from coord.client import RunChange, TaskState
 from coord.client.tasks.resolving import change_in
 from coord.common.released_messages import LOST_LOCK
+from coord.common.terminal.stdout import complete_output
 from coord.integrations.mcp.worker import _shown
 from coord.testing import LocalCluster
 from tests.support.old_build import NEW, RELEASES, extract, why_missing
@@ -111,6 +112,13 @@ async def test_a_claim_stays_if_its_reader_takes_only_the_handle(
         await Shell(cluster.client.endpoints).coord("task", "claim", "-q", "q")
     assert pipe.getvalue().startswith("handle") == bool(writes)
     assert (await cluster.client.tasks.get(task_id)).state is state
+
+
+async def test_a_claim_is_released_if_its_json_has_nowhere_to_go(cluster: LocalCluster) -> None:
+    task_id = (await cluster.client.tasks.submit("q", b"x")).task_id
+    with redirect_stdout(None), complete_output(), pytest.raises(OSError, match="is closed"):
+        await Shell(cluster.client.endpoints).coord("task", "claim", "-q", "q", "-o", "json")
+    assert (await cluster.client.tasks.get(task_id)).state is TaskState.READY
 
 
 async def test_json_lines_that_the_release_submitted_are_recognized(
