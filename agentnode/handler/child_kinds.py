@@ -25,7 +25,6 @@ from coord.client import (
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
 from coord.common.records import dataclass
-from coord.common.released_messages import task_failure
 from coord.common.task_options.conflicts import check_options
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
@@ -151,7 +150,7 @@ class ChildTask(Generic[R]):
         if not task.finished:
             return Status(started=task.attempt > 0)
         error = _shortened(task.last_error)
-        message = task_failure(child_id, task.state.name.lower(), error)
+        message = f"task {child_id} is {task.state}: {error}"
         state = task.state.name
         return Status(
             None, TaskFailedError(message, task_id=child_id, state=state, last_error=error)

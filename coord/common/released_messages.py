@@ -220,13 +220,6 @@ def lost_input(error: str) -> tuple[bool, bool]:
     return DELETED in error, ITEM_DELETED in error
 
 
-def task_failure(task_id: str, state: str, error: str) -> str:
-    """Return the message for a task that is "dead" or "cancelled". Released workers look for
-    "is dead: " with its colon."""
-    start = f"task {task_id} is {state}"
-    return f"{start}: {error}" if error or state == "dead" else start
-
-
 def failed_runs(error: str) -> list[tuple[str, str]]:
     """Return the kind and the ID of each run whose failure an error reports."""
     return re.findall(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)", error)

@@ -205,7 +205,7 @@ def result_of(task: Task) -> bytes:
     if task.state is TaskState.COMPLETED:
         return task.result
     raise TaskFailedError(
-        released_messages.task_failure(task.task_id, task.state.name.lower(), task.last_error),
+        f"task {task.task_id} is {task.state.name.lower()}: {task.last_error}",
         task_id=task.task_id,
         state=task.state.name,
         last_error=task.last_error,

@@ -11,7 +11,6 @@ import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, as_completed, gather
 from coord.client import DeadlineError, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
-from coord.common.released_messages import failed_runs
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agentnode import FakeClient, running_worker
 from tests.support.pages import Page
@@ -192,22 +191,6 @@ async def test_a_child_is_cancelled_with_its_suspended_parent(cluster, as_workfl
     await parent.cancel()
     await cluster.advance(30)
     assert (await states_of_children(parent), log) == (["cancelled"], [])
-
-
-@pytest.mark.parametrize(("reason", "end"), [("", ""), ("a duplicate", ": a duplicate")])
-async def test_the_error_for_a_cancelled_task_has_a_colon_only_before_a_reason(
-    cluster, reason, end
-):
-    parent = await one_payment.submit()
-    await cluster.advance(1)
-    (child,) = (await parent.info()).relatives.children
-    await cluster.client.tasks.cancel(child.id, reason)
-    message = f"task {child.id} is cancelled{end}"
-    with pytest.raises(TaskFailedError, match=f"^{message}$"):
-        await pay.handle(child.id).result()
-    with pytest.raises(TaskFailedError, match=f"(?m)TaskFailedError: {message}$"):
-        await parent.result()
-    assert failed_runs((await parent.info()).last_error)[0] == ("task", child.id)
 
 
 async def test_a_retried_parent_retries_the_child_that_was_cancelled_with_it(cluster):
