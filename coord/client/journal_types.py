@@ -243,6 +243,8 @@ class CodedChange(RunChange):
     def _replace(self, **fields: Any) -> CodedChange:
         return self.of(super()._replace(**fields), self.cause, self.differs_from)
 
+    __replace__ = _replace  # for `copy.replace`
+
     def __repr__(self) -> str:
         return repr(RunChange(*self))
 

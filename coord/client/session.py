@@ -401,7 +401,7 @@ class SessionKeeper:
             session.alive(sent_at_s)
 
     async def confirm(self, session: Session, deadline: Deadline) -> None:
-        """Renew the session now, without waiting for the next regular keep-alive."""
+        """Renew the session with one keep-alive."""
         sent_at_s = clock.now_s()
         try:
             await self._caller.call(KEEP_ALIVE, self._sign_of_life(session), deadline)
@@ -445,12 +445,10 @@ class SessionKeeper:
             self._report_due.set()
         while not session.lost.is_set():
             await self._wait_to_report(session, period_s)
-            sent_at_s = clock.now_s()
-            request, stuck = self._sign_of_life(session), self._stuck
+            stuck = self._stuck
             try:
-                await self._caller.call(KEEP_ALIVE, request, Deadline(max(session.ttl_ms, 1_000)))
+                await self.confirm(session, Deadline(max(session.ttl_ms, 1_000)))
             except SessionExpiredError:
-                self.lost(session)
                 return
             except (UnauthenticatedError, PermissionDeniedError):
                 period_s = session.ttl_ms / 3_000  # somebody may give this client its rights again
@@ -459,7 +457,6 @@ class SessionKeeper:
                 period_s = 0.05  # out of reach for a whole TTL; the session may still be there
                 continue
             self._reported = stuck
-            session.alive(sent_at_s)
             # The TTL counts from the request, so a late answer leaves less time until the next.
             third_s = session.ttl_ms / 3_000
             period_s = min(third_s, session.alive_until_s - third_s - clock.now_s())

@@ -8,24 +8,27 @@ holds at each point. Its terms:
 - A *block* is one `async with ctx.lock(...)`. It is *open* from its request until the handler
   leaves it, and *entered* once it is granted. The cluster knows it by its `number`.
 - A *branch* is an asyncio task or a thread of the handler. The blocks *around* a call are those
-  that its branch is in, or was started in.
+  that its branch is in, or was started in. A pool's threads also count as inside the blocks of the
+  handler's thread, and all code as inside a block that was passed on.
 - A block is *passed on* if the asyncio task that entered it has ended while it is still open.
 - A block is *lost* if it was entered, the journal has no release for it, and the claim of this
-  execution has no fencing token for it: the lock has had another holder.
+  execution has no fencing token for it: the lock may have had another holder.
 - An *obstacle* is a block that is lost, or that an earlier execution has already released.
 - To *park* a run is to stop it until an operator decides. A *rerun* is one such decision.
+- A *dry run* is a local replay, which sends nothing to the cluster.
 
 Three rules follow:
 
-1. **No new call runs inside a block that does not hold its lock.** `obstacle` finds such a block,
-   and `before_call` parks the run. This rule is needed because only the request for a lock is a
-   durable call. Replay does not compare releases with the journal, or put them in order.
+1. **No new call runs inside a block that does not hold its lock**, or anywhere while a lost block
+   is open. `obstacle` finds such a block, and `before_call` parks the run. This rule is needed
+   because only the request for a lock is a durable call. Replay does not compare releases with the
+   journal, or put them in order.
 2. A block must not reuse an outcome from before its grant, because another holder may have changed
    the data since. `outdated` checks that.
 3. A release is *deferred* if the task may still need the lock: after an exception, because a retry
    would repeat the block, and during a replay that may yet park. It is sent before the next new
-   call, or when the run suspends. Every release also waits until the threads and commands of its
-   block have stopped: see `agentnode.base.work.activity`.
+   call, when another branch waits for that lock, or when the run suspends. Every release also waits
+   until the threads and commands of its block have stopped: see `agentnode.base.work.activity`.
 
 docs/internals/replay.md#locks follows a retried step through a block."""
 

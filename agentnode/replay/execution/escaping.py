@@ -11,6 +11,7 @@ journal entry each exception stands for, and writes the entries that bring this 
   runs again. `dropping` builds that entry, and `retry` writes it when an attempt fails.
 - A *final* failure is never dropped, because the handler has already relied on it.
 - A *commitment* is a call that cannot be taken back, such as a side effect or a decision.
+  Waits for children, board writes and further children of a fan-out do not count here.
 - The handler has *acted on* a failed child if it made a commitment while it knew of the failure,
   such as a refund in an `except` block. That child must stay failed. Any other child whose failure
   escapes may be retried together with its parent.

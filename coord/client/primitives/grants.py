@@ -189,6 +189,7 @@ class Grants:
                 raise
             if reply.acquired and may_confirm and contender.session.is_overdue():
                 # A grant is only as certain as its session, so this one would be lost immediately.
+                # Renew the session, and then ask again in case the grant has ended meanwhile.
                 may_confirm = False
                 await self._confirm_session(contender, deadline)
             elif reply.acquired:

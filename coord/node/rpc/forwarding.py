@@ -111,7 +111,7 @@ class _Channel:
         self._holders = 0
         self._retired = False
         self._has_connected = False
-        self._failing_since_s: float | None = None
+        self._created_at_s = asyncio.get_running_loop().time()
         self.refused_since_s: float | None = None  # None again after each accepted call
         self.is_misdirected = False
         self._closing: asyncio.Task[None] | None = None
@@ -148,10 +148,8 @@ class _Channel:
         failed for a while. The node may have moved, and this one would try its old address."""
         if self._has_connected:
             return self._channel.get_state() is not grpc.ChannelConnectivity.READY
-        since_s = self._failing_since_s
         return (
-            since_s is not None
-            and asyncio.get_running_loop().time() - since_s >= _REPLACE_FAILING_AFTER_S
+            asyncio.get_running_loop().time() - self._created_at_s >= _REPLACE_FAILING_AFTER_S
             and self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
         )
 
@@ -182,8 +180,6 @@ class _Channel:
                 while state is not grpc.ChannelConnectivity.READY:
                     if state is grpc.ChannelConnectivity.SHUTDOWN:
                         return False
-                    if self._failing_since_s is None:
-                        self._failing_since_s = asyncio.get_running_loop().time()
                     await channel.wait_for_state_change(state)
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:

@@ -102,7 +102,9 @@ def test_a_page_leads_to_the_next(page: str, following: str) -> None:
 
 
 def test_the_navigation_starts_with_both_paths() -> None:
-    listed = re.findall(r"guides/\S+", (ROOT / "mkdocs.yml").read_text("utf-8"))
+    listed = re.findall(
+        r"guides/\S+", (ROOT / "mkdocs.yml").read_text("utf-8").partition("\nnav:")[2]
+    )
     assert listed[: len(PAGES)] == PAGES
 
 
