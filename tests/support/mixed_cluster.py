@@ -57,11 +57,17 @@ class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
     def __init__(
-        self, directory: Path, build: Build, settings: Mapping[str, int | str], size: int
+        self,
+        directory: Path,
+        build: Build,
+        settings: Mapping[str, int | str],
+        size: int,
+        **more: bool,
     ) -> None:
-        """Let the build set up and start the nodes, with TLS and users if it has them."""
-        secure = {"secure": True} if build.level >= AUTH_LEVEL else {}
-        options = {"nodes": size, "base_port": free_base_port(size), "settings": settings, **secure}
+        """Let the build set up and start the nodes, with TLS and users if it has them. `more` has
+        further options of its `LocalCluster`."""
+        more |= {"secure": True} if build.level >= AUTH_LEVEL else {}
+        options = {"nodes": size, "base_port": free_base_port(size), "settings": settings, **more}
         made = f"LocalCluster({str(directory)!r}, **{options!r})"
         self.cluster = cluster = LocalCluster(directory, settings=settings)
         self.level = build.level  # the feature level at which the cluster starts
@@ -100,12 +106,12 @@ class MixedCluster:
         self.start(node_id, build)
 
     @contextmanager
-    def alone(self, node_id: str, build: Build) -> Iterator[Path]:
+    def alone(self, node_id: str, build: Build, config: Path | None = None) -> Iterator[Path]:
         """A node that is down, as a process that nobody waits for; gives its log."""
         log = self.cluster.directory / node_id / "alone.log"
         with log.open("wb") as output:
             process = subprocess.Popen(
-                node_command(config_of(self.cluster, node_id)),
+                node_command(config or config_of(self.cluster, node_id)),
                 stdout=output,
                 stderr=output,
                 env=node_environment({**os.environ, **build.variables}),
