@@ -198,6 +198,7 @@ class Node:
         server.clock.peers = vitals.clock
         server.history.may_expire = server.clock.is_confirmed
         vitals.is_backing_up = lambda: server.backend.backups.running > 0
+        vitals.is_stopping = lambda: self._leaving
         probing = probe_peers(replicator, vitals, self.config.election_timeout_ms / 1000)
         self._watching.append(asyncio.create_task(probing, name="port-probes"))
 

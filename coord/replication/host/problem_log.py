@@ -54,7 +54,8 @@ class ProblemLog:
         self._report_snapshots(replica.snapshots.problem)
         self._report_values(replica.upkeep.problem)
         self._report_stores(replica.health.faults)
-        self._report_port(is_unreachable=replica.vitals.is_unreachable)
+        if not replica.vitals.is_stopping():  # the port closes before the last calls have finished
+            self._report_port(is_unreachable=replica.vitals.is_unreachable)
         self._report_clock(replica.vitals.clock_error_ms)
         self._report_dispute(is_disputed=replica.vitals.clock.disputed_for_ms() is not None)
 

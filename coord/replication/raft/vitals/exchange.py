@@ -60,6 +60,7 @@ class Vitals:
         self.syncs = SyncTimes()
         self.clock = MajorityClock(electorate, ports.real_now)
         self.is_backing_up: Callable[[], bool] = lambda: False
+        self.is_stopping: Callable[[], bool] = lambda: False
         self.callers: Callable[[], Collection[str]] = lambda: connected
 
     def tick(self, now: float) -> None:
