@@ -43,8 +43,8 @@ from tests.support.waiting import eventually
 SETTINGS = STEADY | {
     "backup_interval_ms": 20_000,  # so that both builds take full backups
     "backup_keep": 1_000,
-    "snapshot_entries": 1_500,  # so that a rebuilt node gets a snapshot from the other build
-    "keep_entries": 1_000,
+    "snapshot_entries": 600,
+    "keep_entries": 400,
     "state_check_interval_ms": 5_000,
 }
 FAILURES = re.compile(r".*(replica_failed|replica_states_differ|backup\.(forked|crashed)).*")
@@ -134,6 +134,15 @@ class Operator(Site):
             await lead(self.cluster, node_id)
             await self.works()
             assert (await self.client.cluster.status()).leader == node_id
+
+    async def until_compacted(self) -> None:
+        """From then on, a rebuilt node needs a snapshot."""
+
+        async def is_compacted() -> bool:
+            found = map(self.client.cluster.node_status, self.cluster.endpoints)
+            return all(one.log_first_index > 100 for one in await asyncio.gather(*found))
+
+        await until(is_compacted)
 
     async def replace(self, node_id: str, build: Build) -> None:
         await asyncio.to_thread(self.cluster.stop, node_id)
@@ -272,7 +281,7 @@ async def roll(operator: Operator, build: Build, *, rebuilds: bool = False) -> N
 
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
-async def test_an_upgrade_a_rollback_and_a_second_upgrade_lose_nothing(
+async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
     operator: Operator, last: Build
 ) -> None:
     orders = 1_000
@@ -280,6 +289,7 @@ async def test_an_upgrade_a_rollback_and_a_second_upgrade_lose_nothing(
     async with operator.holding_locks():
         async with operator.stage("release"):
             await operator.let_lead("n3")
+            await operator.until_compacted()
         async with operator.stage("upgrade"):
             await roll(operator, NEW, rebuilds=True)
         async with operator.stage("upgraded"):
