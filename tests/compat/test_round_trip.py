@@ -307,9 +307,11 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
             await roll(operator, NEW)
             await operator.replace_application(NEW, orders)
         assert (await operator.client.cluster.level()).level == last.level
-        await operator.coord(NEW, "backup", "create", str(operator.folder / "manual"))
         operator.moments["before the raise"] = now_ms()
         before_raise = [*operator.moments]
+        await until_stored(operator.client, time.time_ns())
+        await operator.coord(NEW, "backup", "create", str(operator.folder / "manual"))
+        raising_ms = now_ms()
         assert (await operator.coord(NEW, "cluster", "level", "raise"))["level"] == NEW.level
         async with operator.stage("raised"):
             await operator.let_lead("n3")
@@ -322,6 +324,10 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
     # A restore of the wrong moment is noticed.
     assert differences(operator.ledger.read(), marks, operator.moments["upgraded"])
     await operator.check_moment("raised", NEW)
+    # The release cannot read the log file that contains the raise, even for the earlier writes in
+    # it. But it restores the backup that this build makes of them.
+    marks = await operator.marks_in(await operator.build_backup(NEW, raising_ms), last)
+    assert differences(operator.ledger.read(), marks, raising_ms) == []
 
     # The whole log, which both builds have written, leads to the same state as its last part.
     first = min(file.name for file in (operator.folder / "continuous").glob("*.backup"))
