@@ -22,6 +22,7 @@ BASE_IMAGE = re.findall(r"ARG BASE=(\S+)", CONTAINERFILE)[0]
 _SUITE, _PYTHON = "trixie", "3.13"
 _INSTALLED = "python3,python3-venv,python-is-python3,ca-certificates,netbase,tzdata,systemd,dbus"
 _OFFERED = re.findall(r"--no-install-recommends ([^\\]+)", CONTAINERFILE)[0].split()
+_OFFERED.append("curl")  # for the guide's upgrade under systemd
 _CACHE = ROOT / "out/debian"
 
 _GO_OFFLINE = r"""
