@@ -18,6 +18,7 @@ import grpc
 import pytest
 
 from coord.client import Client
+from coord.common.pointers import CHUNK_BYTES, parse, pointer_to
 from coord.localcluster import LocalCluster, free_base_port
 from scripts.lib.gen_proto import COMPILER
 from tests.support.faults import STEADY
@@ -244,3 +245,13 @@ async def test_the_python_worker_survives_a_leader_kill(
     printed = await run_through_a_leader_kill(default_cluster, "failover", program, environment)
     calls = [line for line in printed if "OSError" not in line]
     assert calls == [f"{kind} {n}" for n in range(3) for kind in ("step", "effect")]
+
+
+def test_the_contract_describes_a_pointer() -> None:
+    section = Page("reference/worker-contract.md", "Large values").text
+    rows = re.findall(r"^\| (\d+).(\d+) \|", section, re.MULTILINE)
+    pointer = pointer_to(bytes(range(32)), 2_000_000)
+    marker, digest, size = (pointer[int(first) : int(last) + 1] for first, last in rows)
+    assert f"`{marker.hex()}`" in section
+    assert (digest.hex(), int.from_bytes(size, "big")) == parse(pointer)
+    assert f"{CHUNK_BYTES // 1024} KiB" in section

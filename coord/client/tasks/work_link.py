@@ -321,9 +321,8 @@ class WorkLink:
         assert stream is not None
         assert session is not None
         assert connection is not None
-        connection.answered()
+        self._discovery.answered(connection)
         if message.welcome:
-            self._discovery.answered(connection)
             self.connected.set()
             self._listener.connected()
         if message.term:

@@ -3,8 +3,9 @@ because every node forwards.
 
 The client asks all known nodes for their own view (NodeStatus) at first use, when a call fails, and
 when a reply comes from another node than the one that was called. The responses also name members
-that were not configured. The client prefers only nodes that it has reached itself, and never uses a
-learned node that turns out to belong to another cluster.
+that were not configured. While its calls succeed, the client asks only the node that it is using,
+every few seconds, whether members have been added. The client prefers only nodes that it has
+reached itself, and never uses a learned node that turns out to belong to another cluster.
 
 Each node has at most one probe in flight. The search does not wait long for it, but still uses a
 late response, so a slower node gets fewer probes.
@@ -50,6 +51,7 @@ SUSPECT_MIN_S = 0.1
 SUSPECT_MAX_S = 1.0
 _LATELY_S = 10.0
 _SEARCH_AGAIN_S = 30.0
+_ASK_MEMBERS_EVERY_S = 5.0
 _MIXED_CLUSTERS = (
     "the endpoints %s and %s belong to different clusters (%r and %r), so requests may go to"
     " either. List the nodes of only one cluster"
@@ -71,6 +73,8 @@ class Discovery:
         self._refresh: asyncio.Task[None] | None = None
         self._looked = asyncio.Event()  # once; calls wait for it
         self._members_known = False
+        self._ask_members_at_s = math.inf  # until a node has listed them in its status
+        self._asking_members: asyncio.Task[None] | None = None
         self._has_mixed_clusters = False
         self._refresh_again = False
         self._probes: dict[str, asyncio.Task[bool]] = {}  # the latest, by address
@@ -207,6 +211,9 @@ class Discovery:
         """Take note that the node gave an answer. A refusal is an answer too."""
         connection.answered()
         self._suspect_until.pop(connection.address, None)
+        if connection.heard_at_s >= self._ask_members_at_s:
+            self._ask_members_at_s = math.inf
+            self._asking_members = asyncio.create_task(self._ask_members(connection))
         if reply is None:
             return
         header = getattr(reply, "header", None)
@@ -262,10 +269,10 @@ class Discovery:
         await self._elections.close()
         await self.liveness.close()
         await self._successors.close()
-        if self._refresh is not None:
-            self._refresh.cancel()
+        for task in filter(None, (self._refresh, self._asking_members)):
+            task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
-                await self._refresh
+                await task
         for probe in self._probes.values():
             probe.cancel()
         await asyncio.gather(*self._probes.values(), return_exceptions=True)
@@ -466,14 +473,30 @@ class Discovery:
                 members = status.member_addresses or await self._members_of_old_node(address)
             except CoordError:
                 continue
-            new = [member for member in members if member and member not in self._connections]
-            for member in new:
-                self.learn(member)
-                self._clusters[member] = status.cluster_id
+            if status.member_addresses and not self._members_known:
+                self._ask_members_later()
             self._members_known = True
-            if new:
-                await asyncio.wait([self._probing(one) for one in new], timeout=PROBE_WAIT_S)
+            await self._add_members(members, status.cluster_id)
             return
+
+    async def _add_members(self, addresses: Iterable[str], cluster_id: str) -> None:
+        new = [address for address in addresses if address and address not in self._connections]
+        for address in new:
+            self.learn(address)
+            self._clusters[address] = cluster_id
+        if new:
+            await asyncio.wait([self._probing(one) for one in new], timeout=PROBE_WAIT_S)
+
+    async def _ask_members(self, connection: Connection) -> None:
+        """Learn of added members, which may be the only ones left when this node goes away."""
+        with contextlib.suppress(CoordError):
+            request = pb.NodeStatusRequest(brief=True)
+            status = await connection.call(STREAMED_STATUS, request, PROBE_TIMEOUT_S)
+            await self._add_members(status.member_addresses, status.cluster_id)
+        self._ask_members_later()
+
+    def _ask_members_later(self) -> None:
+        self._ask_members_at_s = clock.now_s() + _ASK_MEMBERS_EVERY_S * self.crowding
 
     async def _members_of_old_node(self, address: str) -> list[str]:
         """Status is expensive, because the node calls every other member."""

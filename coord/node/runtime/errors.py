@@ -324,7 +324,8 @@ def large_value() -> CallError:
         Code.FAILED_PRECONDITION,
         ServiceReason.LARGE_VALUE,
         "the response has a value of more than 1 MiB, which this client cannot read: upgrade the "
-        "client, or fetch the value with `coord blob list --owned` and `coord blob get`",
+        "client, or over gRPC set accept_pointers and use Blobs/Read; `coord blob list --owned` "
+        "shows the value's name and task, and `coord blob get NAME --task ID` fetches it",
     )
 
 

@@ -4,12 +4,13 @@ connections time out."""
 import asyncio
 
 import grpc
+import pytest
 
 from coord.client import Client
 from coord.client.kv import PUT
 from coord.client.transport.channel import CONNECT_MS
 from coord.security.channels import served_in_process
-from tests.support.client import fake_cluster, refuse
+from tests.support.client import FakeNode, fake_cluster, refuse
 from tests.support.virtual_time import MemoryPort, now_s, on_virtual_time
 from tests.support.waiting import eventually
 
@@ -80,3 +81,26 @@ async def test_a_name_that_did_not_resolve_is_looked_up_again():
                 ports.append(leader._port)
                 client._discovery.refresh_soon()
                 await eventually(lambda: client._discovery.leader_address == "pod:1", 5)
+
+
+@pytest.mark.parametrize("is_busy", [True, False], ids=["writing", "holding a session"])
+async def test_a_running_client_learns_of_added_members(monkeypatch, is_busy):
+    def node_status(node):
+        status = without_members(node)
+        status.member_addresses.extend(one.address for one in members)
+        return status
+
+    without_members = FakeNode._node_status
+    monkeypatch.setattr(FakeNode, "_node_status", node_status)
+    async with fake_cluster(3) as nodes:
+        members = nodes[:1]
+        async with Client([nodes[0].address]) as client:
+            await client.locks.acquire("held")
+            members += nodes[1:]
+            for _ in range(10):
+                if is_busy:
+                    await client.kv.put("k", "v")
+                await asyncio.sleep(1.01)
+            await nodes[0].stop()
+            nodes[0].leads, nodes[1].leads = False, True
+            assert await write_s(client) < 1
