@@ -78,7 +78,7 @@ export type MemberStatus = Message<"coord.v1.MemberStatus"> & {
   /**
    * Stable codes for problems that need an operator: DISK_FULL, SNAPSHOT_FAILED, LOG_TOO_LARGE,
    * BACKUP_FAILED, VALUES_MISSING, VALUES_LOST, DISK_STALLED, DISK_FAILING, DISK_SLOW,
-   * CLIENT_PORT_UNREACHABLE, CLOCK_WRONG.
+   * CLIENT_PORT_UNREACHABLE, CLOCK_WRONG, BACKUP_UNENCRYPTED, BACKUP_FORKED.
    *
    * @generated from field: repeated string alarms = 16;
    */
