@@ -561,7 +561,8 @@ class TaskContext(BaseContext):
         return self._on_loop(self._credential(roles))
 
     def patched(self, name: str) -> bool:
-        """Return whether this run takes the new branch of a code change: `if ctx.patched("tone"):`.
+        """Return whether this run takes the new branch of a code change:
+        `if await ctx.patched("tone"):`. Only a sync handler omits the `await`.
 
         The answer is False if code without this call has already taken the run past this point, and
         True otherwise. It is recorded, and holds for every call with this name until the task ends
@@ -620,8 +621,9 @@ class TaskContext(BaseContext):
         **kwargs: Any,
     ) -> Any:
         """Run a side effect at most once across all attempts of this task, and return its outcome:
-        `ctx.once(refund, order, key=order.id)`. `key` distinguishes the task's side effects. The
-        form `ctx.once(key, act)` calls a function without arguments.
+        `await ctx.once(refund, order, key=order.id)`, without `await` in a sync handler. `key`
+        distinguishes the task's side effects. The form `ctx.once(key, act)` calls a function
+        without arguments.
 
         The outcome is recorded like a step's, and equal calls return it without running the
         function. If an earlier attempt began the effect but never finished it, the call raises
@@ -905,7 +907,8 @@ class TaskContext(BaseContext):
     @overload
     def call(self, function: TaskSpec, /, *args: Any, **kwargs: Any) -> Any: ...
     def call(self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any) -> _T:
-        """Run a child task or workflow and return its result: `ctx.call(pay, order)`.
+        """Run a child task or workflow and return its result: `await ctx.call(pay, order)`, without
+        `await` in a sync handler.
 
         The child is created once, even if the handler restarts. This task suspends while it waits,
         as in `wait`, and cancelling it cancels the child. Raises TaskFailedError or
@@ -956,9 +959,10 @@ class TaskContext(BaseContext):
         *,
         key: str | None = None,
     ) -> AbstractContextManager[TaskLockGrant]:
-        """Hold a lock for the duration of a block: `with ctx.lock("account/7") as grant: ...`. It
-        is the lock of `client.locks`, but belongs to this run, which keeps it through crashes,
-        retries, waits and deploys. The task suspends while it waits for the lock.
+        """Hold a lock for the duration of a block: `async with ctx.lock("account/7") as grant:`, or
+        a plain `with` in a sync handler. It is the lock of `client.locks`, but belongs to this run,
+        which keeps it through crashes, retries, waits and deploys. The task suspends while it waits
+        for the lock.
 
         After an exception, the lock is released by the handler's next durable call or its return,
         so a failed attempt keeps it for its retry. A run that ends releases its locks. If it is
@@ -976,9 +980,10 @@ class TaskContext(BaseContext):
         ignore: Iterable[str | EllipsisType] | EllipsisType = ...,
         setup: Callable[[Path], object] | None = None,
     ) -> AbstractContextManager[Path]:
-        """Return a directory whose files follow the run: `with ctx.workspace() as root: ...`. After
-        a crash, a retry or a wait, on any worker, the next step finds what the recorded steps have
-        left there. Using the files outside a step raises ReplayError.
+        """Return a directory whose files follow the run: `async with ctx.workspace() as root:`, or
+        a plain `with` in a sync handler. After a crash, a retry or a wait, on any worker, the next
+        step finds what the recorded steps have left there. Using the files outside a step raises
+        ReplayError.
 
         All blocks without a `name` share the run's own workspace. A named one is locked during its
         block, and continues in later runs unless the block raises.
@@ -1005,8 +1010,8 @@ class TaskContext(BaseContext):
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:
         """Hold `cost` units of a named limit for the duration of a block, waiting until they are
-        available: `with ctx.limit("model-api"): ...`. A `charge` inside the block replaces the
-        cost.
+        available: `async with ctx.limit("model-api"):`, or a plain `with` in a sync handler. A
+        `charge` inside the block replaces the cost.
 
         A ServiceFault raised out of the block counts toward the limit's circuit breaker. A limit
         that the task was submitted with is already held, and is not acquired again. Raises
