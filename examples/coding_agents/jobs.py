@@ -8,12 +8,14 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import re
 import shutil
 import tempfile
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
+
+from pydantic import ConfigDict, with_config
 
 from agentnode import (
     Agent,
@@ -25,8 +27,10 @@ from agentnode import (
     WaitTimeoutError,
     minutes,
 )
+from examples.coding_agents import checkout
+from examples.coding_agents.checkout import GitError, branch_tip, git
 from examples.coding_agents.process import CACHES
-from examples.coding_agents.turns import Turn, take_turn
+from examples.coding_agents.turns import Turn, quote, take_turn
 
 MAX_REPAIRS = 3
 MAX_CONTINUATIONS = 3
@@ -39,11 +43,15 @@ NO_INPUT = (
     "The agent has reported neither input nor diffs for this call. An approval permits any call"
     " with this title, whatever it does."
 )
-MARKER = "(<{7}|>{7}) "  # begins or ends a merge conflict
+HOW_TO_RESOLVE = (
+    "Keep the intent of both sides, and do not abort the merge. To keep a file as it is, mark it as"
+    " resolved with `git add`. To delete it, use `git rm`."
+)
 
 agent = Agent(queue="coding-agents", strict=True)
 
 
+@with_config(ConfigDict(extra="forbid"))  # a misspelled `review` must not let a job push
 @dataclass(frozen=True)
 class Job:
     prompt: str
@@ -65,7 +73,8 @@ class Problem:
     """Why a change was not merged, as a prompt for the agent."""
 
     prompt: str
-    is_agents_fault: bool = True  # unlike a new conflict, or a person's further prompt
+    is_agents_fault: bool = True  # unlike a person's further prompt
+    conflicting_tip: str = ""  # the branch's commit, if merging it has caused a conflict
 
 
 # A lost worker uses up an attempt, and a conversation can last for days.
@@ -75,6 +84,7 @@ async def run_job(ctx: Context, job: Job) -> Outcome:
     async with ctx.workspace(ignore=[..., *CACHES]) as root:
         start = await ctx.step(check_out, ctx, root, job)
         turn, prompt, repairs = Turn(), job.prompt, 0
+        previous_tip = ""
         while True:
             while prompt:
                 turn = await converse(ctx, root, job, turn, prompt)
@@ -89,7 +99,10 @@ async def run_job(ctx: Context, job: Job) -> Outcome:
                 return Outcome(turn.answer, result)
             # The lock is free during a repair, which may wait days for an approval.
             prompt = result.prompt
-            if result.is_agents_fault:  # in a busy fleet, a job can meet any number of conflicts
+            # In a busy fleet, a job can meet any number of conflicts, but each of them only once.
+            if result.conflicting_tip and result.conflicting_tip != previous_tip:
+                previous_tip = result.conflicting_tip
+            elif result.is_agents_fault:
                 repairs += 1
             if repairs > MAX_REPAIRS:
                 raise PermanentError(f"not merged after {MAX_REPAIRS} repairs. {prompt}")
@@ -109,11 +122,13 @@ async def converse(ctx: Context, root: Path, job: Job, turn: Turn, prompt: str) 
         warnings = [INTERRUPTED] if interruptions else []
         if not (turn.wants.get("raw_input") or turn.wants.get("diffs")):
             warnings.append(NO_INPUT)
-        request = {"call": turn.wants} | ({"warning": " ".join(warnings)} if warnings else {})
+        request: dict[str, Any] = {"call": turn.wants}
+        if warnings:
+            request["warning"] = " ".join(warnings)
         try:
             # The task suspends here: it has no worker, and the agent has no process.
             call = (await ctx.approve("tool", request))["call"]
-            prompt = f"The call is approved. Repeat it exactly, on its own: {json.dumps(call)}"
+            prompt = f"The call is approved. Repeat it exactly, on its own: {quote(call)}"
             # Unlike a step, an effect is not repeated after a crash.
             key = f"call-{turn.number}-{interruptions}"
             turn = await ctx.once(take_turn, ctx, root, job.agent, turn, prompt, call, key=key)
@@ -145,7 +160,7 @@ async def check_out(ctx: Context, root: Path, job: Job) -> str:
     (root / "home").mkdir()
     try:
         await git(ctx, root, "clone", "--no-local", "--origin=origin", "--", job.repository, ".")
-        start = await branch_tip(ctx, root, job) or "HEAD"
+        start = await branch_tip(ctx, root, job.branch) or "HEAD"
         await git(ctx, root, "checkout", "-B", job.branch, start)
     except GitError as error:  # probably a wrong address, or a missing permission
         raise PermanentError(str(error)) from None
@@ -156,22 +171,27 @@ async def check_out(ctx: Context, root: Path, job: Job) -> str:
 
 async def commit(ctx: Context, root: Path, job: Job, start: str) -> str | Problem:
     """Commit the agent's work, and return the commit."""
-    await git(ctx, root, "add", "--all")
-    if marked := await files_with_new_markers(ctx, root, await branch_tip(ctx, root, job) or start):
-        return Problem("\n".join(["Resolve the merge conflicts that remain in:", *marked]))
-    is_merging = (root / "repo/.git/MERGE_HEAD").exists()
-    if is_merging or await git(ctx, root, "status", "--porcelain"):
-        message = "--no-edit" if is_merging else f"--message={job.prompt}"
-        await git(ctx, root, "commit", "--no-gpg-sign", message)
+    base = await branch_tip(ctx, root, job.branch) or start
+    remaining = "Resolve the merge conflicts that remain in:"
+    if files := await checkout.untouched_conflicts(ctx, root):  # `git add` would hide them
+        return Problem("\n".join([remaining, *files, HOW_TO_RESOLVE]))
+    try:
+        await git(ctx, root, "add", "--all")
+        if files := await checkout.files_with_new_markers(ctx, root, base):
+            return Problem("\n".join([remaining, *files]))
+        if folders := await checkout.nested_repositories(ctx, root, base):
+            await git(ctx, root, "update-index", "--force-remove", "--", *folders)
+            advice = "A folder with its own .git cannot be committed. Remove that .git from:"
+            return Problem("\n".join([advice, *folders]))
+        is_merging = (root / "repo/.git/MERGE_HEAD").exists()
+        if is_merging or await git(ctx, root, "status", "--porcelain"):
+            message = "--no-edit" if is_merging else f"--message={job.prompt}"
+            await git(ctx, root, "commit", "--no-gpg-sign", message)
+    except GitError as error:  # usually from a hook
+        return Problem(f"Fix this error. If it is about the message, commit yourself. {error}")
+    if commits := await checkout.commits_on_side_branches(ctx, root):
+        return Problem(f"Merge or delete the branches whose commits would be lost:\n{commits}")
     return await git(ctx, root, "rev-parse", "HEAD")
-
-
-async def files_with_new_markers(ctx: Context, root: Path, base: str) -> list[str]:
-    """Return the files that have gained a conflict marker since `base`, committed or staged."""
-    plain = "--unified=0", "--no-prefix", "--no-color", "--no-ext-diff"
-    diff = await git(ctx, root, "diff", "--cached", *plain, f"-G^{MARKER}", base, "--")
-    files = re.split(r"(?m)^\+\+\+ ", diff)[1:]  # each begins with a line that has its name
-    return [one.partition("\n")[0] for one in files if re.search(rf"\n\+{MARKER}", one)]
 
 
 async def merge(ctx: Context, root: Path, job: Job) -> str | Problem:
@@ -182,20 +202,21 @@ async def merge(ctx: Context, root: Path, job: Job) -> str | Problem:
             return tested
         if prompt := await next_prompt(ctx, waits=False):  # it was sent during the tests
             return Problem(prompt, is_agents_fault=False)
-        if await ctx.step(push, ctx, root, job, tested):
-            return tested
+        if pushed := await ctx.step(push, ctx, root, job, tested):
+            return pushed
 
 
 async def update_and_test(ctx: Context, root: Path, job: Job) -> str | Problem:
     """Merge the branch's newest commit, and return the resulting commit if it passes the tests."""
     await git(ctx, root, "fetch", "origin")
-    if tip := await branch_tip(ctx, root, job):
+    if tip := await branch_tip(ctx, root, job.branch):
         try:
             await git(ctx, root, "merge", "--ff", "--no-edit", "--no-gpg-sign", tip)
-        except GitError:
+        except GitError as error:
             if not (files := await git(ctx, root, "diff", "--name-only", "--diff-filter=U")):
-                raise
-            return Problem(f"Resolve the merge conflicts in:\n{files}", is_agents_fault=False)
+                return Problem(f"Fix this error. {error}")  # usually from a hook
+            prompt = f"Resolve the merge conflicts in:\n{files}\n{HOW_TO_RESOLVE}"
+            return Problem(prompt, conflicting_tip=tip)
     # A fresh clone lacks the agent's ignored files, and keeps what the tests write out of its work.
     folder = Path(tempfile.mkdtemp())
     # The tests are the agent's code, so they get none of the worker's secrets either.
@@ -215,35 +236,17 @@ async def update_and_test(ctx: Context, root: Path, job: Job) -> str | Problem:
     return await git(ctx, root, "rev-parse", "HEAD")
 
 
-async def push(ctx: Context, root: Path, job: Job, tested: str) -> bool:
-    """Push the commit. Return False if a push from outside the fleet came first."""
-    tip = await branch_tip(ctx, root, job)
+async def push(ctx: Context, root: Path, job: Job, tested: str) -> str | Problem | None:
+    """Push the commit and return it, or None if a push from outside the fleet came first."""
+    tip = await branch_tip(ctx, root, job.branch)
     try:
         await git(ctx, root, "push", "origin", f"{tested}:refs/heads/{job.branch}")
     except GitError as error:
         await git(ctx, root, "fetch", "origin")
-        if await branch_tip(ctx, root, job) != tip:
-            return False
+        if await branch_tip(ctx, root, job.branch) != tip:
+            return None
+        # Git marks a ref that the server refuses with "! [". A failed pre-push hook has no mark.
+        if "failed to push some refs" in str(error) and " ! [" not in str(error):
+            return Problem(f"Fix this error, but do not push. {error}")
         raise PermanentError(str(error)) from None
-    return True
-
-
-async def branch_tip(ctx: Context, root: Path, job: Job) -> str:
-    """Return the newest fetched commit of the job's branch, or "" before the first merge."""
-    name = f"refs/remotes/origin/{job.branch}"
-    return await git(ctx, root, "rev-list", "--max-count=1", "--ignore-missing", name, "--")
-
-
-class GitError(Exception):
-    pass
-
-
-async def git(ctx: Context, root: Path, *arguments: str) -> str:
-    """Run git without the model's key, because the agent can write hooks."""
-    env = {
-        name: os.environ[name] for name in ("PATH", "HOME", "SSH_AUTH_SOCK") if name in os.environ
-    }
-    done = await ctx.exec(["git", *arguments], cwd=root / "repo", env=env)
-    if done.returncode:
-        raise GitError(f"git {arguments[0]} failed: {(done.stderr or done.stdout).strip()}")
-    return done.stdout.strip()
+    return tested

@@ -7,6 +7,7 @@ agent to repeat it, and permits exactly that call."""
 from __future__ import annotations
 
 import asyncio
+import json
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -44,8 +45,14 @@ async def take_turn(
             agent_process(ctx, tasks, agent, root, proxy) as (stdin, stdout),
             acp.connect_to_agent(client, stdin, stdout) as connection,
         ):
-            async with asyncio.timeout(START_TIMEOUT_S):
-                session_id = await client.open_session(connection, str(root / "repo"), previous)
+            try:
+                async with asyncio.timeout(START_TIMEOUT_S):
+                    session_id = await client.open_session(connection, str(root / "repo"), previous)
+            except TimeoutError:
+                raise TimeoutError(
+                    f"{agent} has not opened a session within {START_TIMEOUT_S} s: check that this"
+                    " command speaks ACP on its standard input and output, and needs no login"
+                ) from None
             return await client.send(connection, session_id, previous.number + 1, prompt)
     except BaseExceptionGroup as group:
         # A TaskGroup wraps its errors. coord needs the first one itself, to tell from its type
@@ -154,6 +161,15 @@ def _describe(reported: dict[str, Any]) -> Call:
     call = {name: reported[name] for name in ("title", "kind", "raw_input") if name in reported}
     diffs = [one for one in reported.get("content", ()) if one["type"] == "diff"]
     return call | ({"diffs": diffs} if diffs else {})
+
+
+def quote(call: Call) -> str:
+    """Return a call as text for a prompt, without diffs whose new text is already in its input."""
+    given = json.dumps(call.get("raw_input"))
+    texts = [json.dumps(one["new_text"])[1:-1] for one in call.get("diffs", ())]
+    if call.get("raw_input") and all(one in given for one in texts):
+        call = {name: one for name, one in call.items() if name != "diffs"}
+    return json.dumps(call)
 
 
 def _label(number: int) -> str:

@@ -3,9 +3,12 @@
 import asyncio
 import json
 import os
+import re
 import shutil
 import socket
+import subprocess
 from collections.abc import Callable
+from dataclasses import asdict
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -118,6 +121,13 @@ async def test_an_agent_exits_early(code, approved, error, words, tmp_path):
     ctx = SimpleNamespace(exec=AsyncMock(return_value=done))
     with pytest.raises(error, match=words):
         await turns.take_turn(ctx, tmp_path, "my-agent", Turn(), "Hi", approved)
+
+
+async def test_an_agent_that_never_answers_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(turns, "START_TIMEOUT_S", 0.01)
+    ctx = SimpleNamespace(exec=lambda *_, **__: asyncio.Event().wait())
+    with pytest.raises(TimeoutError, match=r"my-agent has not opened a session.*speaks ACP"):
+        await turns.take_turn(ctx, tmp_path, "my-agent", Turn(), "Hi")
 
 
 @pytest.fixture
@@ -247,6 +257,113 @@ async def test_only_added_conflict_markers_prevent_a_merge(origin, monkeypatch):
     prompts = use_commands(monkeypatch, origin, commits, "echo kept | tee old new")
     assert (await outcome_of(job_in(origin, "true"))).commit
     assert prompts() == ["Work", "Resolve the merge conflicts that remain in:\nnew"]
+
+
+def commit_on(origin: Path, branch: str, command: str) -> None:
+    """Commit what a shell command changes, on a branch that starts from main."""
+    git(origin, "checkout", "-B", branch)
+    subprocess.run(command, shell=True, cwd=origin, check=True)
+    git(origin, "add", "--all")
+    git(origin, "commit", "-m", "Outside")
+    git(origin, "checkout", "main")
+
+
+def overtaken(origin: Path, theirs: str) -> str:
+    """Return a command that lets another change reach the jobs' branch first."""
+    commit_on(origin, "other", theirs)
+    return f"git -C {origin} branch coding-agents other"
+
+
+def merged_files(origin: Path) -> dict[str, bytes]:
+    git(origin, "checkout", "coding-agents")
+    files = [one for one in origin.rglob("*") if one.is_file() and ".git" not in one.parts]
+    return {str(one.relative_to(origin)): one.read_bytes() for one in files}
+
+
+async def test_a_conflict_without_markers_must_be_resolved(origin, monkeypatch):
+    commit_on(origin, "main", r"printf '\0old' | tee changed staged > gone")
+    first = overtaken(origin, r"printf '\0theirs' | tee changed > staged; rm gone")
+    work = rf"{first}; printf '\0ours' | tee changed staged > gone"
+    repairs = "echo both > changed", "git add staged", "rm gone"
+    prompts = use_commands(monkeypatch, origin, work, *repairs)
+    await outcome_of(job_in(origin, "true"))
+    assert merged_files(origin) == {"changed": b"both\n", "staged": b"\0ours"}
+    listed = [one.splitlines()[1:-1] for one in prompts()[1:]]
+    assert listed == [["changed", "gone", "staged"], ["gone", "staged"], ["gone"]]
+    assert all("`git add`" in one for one in prompts()[1:])
+
+
+async def test_a_repeated_conflict_counts_as_a_repair(origin, monkeypatch):
+    work = overtaken(origin, "echo theirs > file") + "; echo ours > file"
+    aborts = ["git merge --abort"] * 4
+    prompts = use_commands(monkeypatch, origin, work, *aborts, "echo too late > file")
+    with pytest.raises(TaskFailedError, match=r"after 3 repairs\. Resolve the merge conflicts"):
+        await outcome_of(job_in(origin, "true"))
+    assert len(prompts()) == 5
+
+
+async def test_a_misspelled_field_is_rejected(origin, monkeypatch):
+    use_agent(monkeypatch, "text\n")
+    payload = json.dumps(asdict(job_in(origin, "true")) | {"reveiw": True})
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        submit = f"coord task submit --queue coding-agents --type run_job --payload '{payload}'"
+        output = await Shell(cluster.client.endpoints).run(submit)
+        handle = jobs.run_job.handle(output.split()[-1])
+        with pytest.raises(TaskFailedError, match=r"payload is not valid.*reveiw"):
+            await handle.result()
+        assert (await handle.info()).attempt == 1
+
+
+async def test_a_failed_hook_goes_back_to_the_agent(origin, monkeypatch):
+    hooks = "pre-commit", "pre-merge-commit", "pre-push"
+    (folder := origin.with_name("hooks")).mkdir()
+    for name in hooks:
+        (folder / name).write_text(f"#!/bin/sh\necho {name} says no; test -e {name}.fixed\n")
+        (folder / name).chmod(0o755)
+    work = f"{overtaken(origin, 'touch theirs')}; git config core.hooksPath {folder}; touch ours"
+    prompts = use_commands(monkeypatch, origin, work, *[f"touch {one}.fixed" for one in hooks])
+    await outcome_of(job_in(origin, "true"))
+    assert [re.findall(r"(\S+) says no", one) for one in prompts()[1:]] == [[one] for one in hooks]
+    assert {"ours", "theirs", "pre-push.fixed"} <= set(merged_files(origin))
+
+
+COMMIT = "git add . && git -c user.name=A -c user.email=a@example.invalid commit -m Mine"
+
+
+@pytest.mark.parametrize(
+    ("work", "repair", "words"),
+    [
+        (f"cd lib && git init && {COMMIT}", "rm -rf lib/.git", "own .git.*\nlib$"),
+        ("git init lib", "rm -rf lib/.git", "'lib/' does not have a commit"),
+        (f"git checkout -b side && {COMMIT} && git checkout -", "git merge side", "side Mine$"),
+    ],
+    ids=["nested-repository", "nested-without-commits", "side-branch"],
+)
+async def test_work_outside_the_commit_goes_back(origin, monkeypatch, work, repair, words):
+    prompts = use_commands(monkeypatch, origin, f"mkdir lib; touch lib/file; {work}", repair)
+    assert (await outcome_of(job_in(origin, "true"))).commit
+    assert merged_files(origin) == {"lib/file": b""}
+    (sent_back,) = prompts()[1:]
+    assert re.search(words, sent_back)
+
+
+async def test_a_declared_submodule_is_merged(origin, monkeypatch):
+    add = f"git -c protocol.file.allow=always submodule add {origin} lib"
+    prompts = use_commands(monkeypatch, origin, add)
+    assert (await outcome_of(job_in(origin, "true"))).commit
+    assert prompts() == ["Work"]
+
+
+@pytest.mark.parametrize("given", [{"content": "a\nlarge edit"}, {"path": "a"}, {}])
+async def test_an_approved_edit_is_quoted_once(given):
+    call = CALL | {"raw_input": given, "diffs": [DIFF | {"new_text": "a\nlarge edit"}]}
+    ctx = AsyncMock()
+    ctx.step.return_value, ctx.once.return_value = Turn(wants=call), Turn()
+    ctx.approve.return_value = {"call": call}
+    await jobs.converse(ctx, Path(), job_in(Path(), "true"), Turn(), "Work")
+    *_, prompt, approved = ctx.once.await_args.args
+    assert (prompt.count("large edit"), approved) == (1, call)
 
 
 @pytest.mark.parametrize(("value", "prompt"), [(b'"More"', "More"), (b"4.20", "4.20")])
@@ -401,6 +518,25 @@ async def test_the_guides_commands(origin, monkeypatch):
         await shell.run("\n".join(lines))
         with pytest.raises(CommandError, match="is cancelled"):
             await shell.run(follow)
+
+
+async def test_the_guides_retry_runs_the_tests_again(origin, monkeypatch):
+    prompts = use_commands(monkeypatch, origin, "touch file")
+    monkeypatch.setattr(jobs, "MAX_REPAIRS", 0)
+    async with LocalCluster() as cluster:
+        cluster.work(jobs.agent)
+        handle = await jobs.run_job.submit(job_in(origin, f"test -e {origin}/fixed"))
+        with pytest.raises(TaskFailedError, match="not merged"):
+            await handle.result()
+        (origin / "fixed").touch()
+        shell = Shell(cluster.client.endpoints)
+        shell.variables["task"] = handle.task_id
+        listing, retry = Page("guides/coding-agents.md").block("task retry").splitlines()
+        journal = await shell.run(listing)
+        shell.variables["entry"] = re.findall(r"(?m)^(\d+) +step +done +commit:", journal)[-1]
+        await shell.run(retry)
+        assert (await handle.result()).commit
+    assert prompts() == ["Work"]
 
 
 @pytest.mark.parametrize(
