@@ -19,6 +19,7 @@ from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run, run_
 from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL
 from coord.client.runs.entries import call_name
+from coord.client.runs.locks import is_in_ended_block
 from coord.client.tasks.paid_steps import paid_notice
 from coord.client.transport.errors import (
     CoordError,
@@ -55,9 +56,10 @@ class Failure(NamedTuple):
     that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
     none if the cluster would refuse that. `acted_on` are those whose parents have answered their
     failures with an action or decision. `locked_out` are the tasks that ended inside `ctx.lock`
-    and whose lock has had another holder since. `fix_commands` replace `commands` once a fix is
-    deployed: they discard no successful outcome, and move a pinned run to the current release.
-    The first of them moves the task `moved`, if that is set."""
+    and whose lock has had another holder since, or whose `outcome` is from a block that they have
+    left. `fix_commands` replace `commands` once a fix is deployed: they discard no successful
+    outcome, and move a pinned run to the current release. The first of them moves the task
+    `moved`, if that is set."""
 
     path: tuple[AnyRun, ...]
     top: AnyRun
@@ -330,6 +332,8 @@ async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
             rerun = await client.tasks.preview_retry(task.task_id, outcome.number)
             paid = await paid_notice(client, rerun)
+            if is_in_ended_block(outcome, entries):
+                failure = failure._replace(locked_out=(task,))
             return failure._replace(outcome=outcome, rerun=rerun, retried=(task,), paid=paid)
     return failure
 

@@ -37,8 +37,8 @@ async def lost_lock_notice(client: Client, task_id: str) -> str:
 
 def lost_lock_text(task_id: str) -> str:
     return (
-        f"Task {task_id} has lost a lock that another holder has had since, so it cannot continue"
-        f" in that block. Once it is parked, {_remedy(task_id)}"
+        f"Task {task_id} has lost a lock, which may have had another holder since, so it cannot"
+        f" continue in that block. Once it is parked, {_remedy(task_id)}"
     )
 
 

@@ -56,6 +56,19 @@ def open_blocks(entries: Iterable[JournalEntry]) -> dict[int, str]:
     return found
 
 
+def is_in_ended_block(entry: JournalEntry, entries: Iterable[JournalEntry]) -> bool:
+    """Return whether an entry was written during a block that has released its lock since."""
+    begun = set()
+    for other in entries:
+        if (one := lock_entry(other)) is None:
+            continue
+        if other.number < entry.number:
+            begun.add(one.block)
+        elif one.state == "ended" and one.block in begun:
+            return True
+    return False
+
+
 def _number(text: str) -> int:
     return int(text) if text.isdecimal() else 0
 

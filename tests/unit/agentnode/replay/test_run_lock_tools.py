@@ -224,6 +224,30 @@ async def test_the_advice_names_a_rerun_once_the_lock_has_had_another_holder(clu
     assert "HOLDS_LOCK" in (await cluster.client.tasks.explain(holder.task_id)).reasons
 
 
+@pytest.mark.parametrize("is_inside", [True, False])
+async def test_the_advice_recovers_a_run_from_a_step_in_a_block_that_it_has_left(
+    cluster, is_inside
+):
+    agent = Agent(strict=True)
+    counter["n"] = 0
+
+    @agent.task(retry=Retry(1))
+    async def merge(ctx: Context) -> None:
+        async with ctx.lock("a"):
+            found = await ctx.step(read) if is_inside else None
+        assert (found if is_inside else await ctx.step(read)) == 1
+
+    cluster.work(agent)
+    run, task = Shell(cluster.client.endpoints).run, await start(cluster, merge)
+    failure = json.loads(await run(f"coord task explain {task.task_id} -o json"))["first_failure"]
+    assert ("commands_once_parked" in failure) == is_inside
+    counter["n"] = 1
+    for command in failure["commands"] + failure.get("commands_once_parked", []):
+        await run(f"{command} --yes")
+        await cluster.advance(1)
+    assert str((await task.info()).state) == "completed"
+
+
 @pytest.mark.parametrize("is_taken", [False, True])
 async def test_retry_warns_once_the_lock_has_had_another_holder(cluster, capsys, is_taken):
     agent, hold, _ = app()
