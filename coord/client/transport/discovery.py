@@ -269,6 +269,9 @@ class Discovery:
         await self._elections.close()
         await self.liveness.close()
         await self._successors.close()
+        # The last reply may have created a task just now. Under a tracer that wraps coroutines,
+        # cancelling it before its first step warns that it was never awaited.
+        await asyncio.sleep(0)
         for task in filter(None, (self._refresh, self._asking_members)):
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
