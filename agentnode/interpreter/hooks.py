@@ -35,6 +35,12 @@ def _reveals_factories(make_dataclass: Any) -> bool:
     return wrap_default_factory(kind, "id", int, staticmethod) is not None
 
 
+def _starts_commands(backend: Any) -> bool:
+    if (execute := private(backend, "_execute")) is None:  # up to Deep Agents 0.7.32
+        return uses("subprocess", "run")(backend.execute)
+    return uses("subprocess", "Popen", "_communicate", "_CommandTimeout")(execute)
+
+
 _TIMEOUT: Final = ("timeout", "timeout_handle", "waiter")
 
 HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
@@ -127,7 +133,7 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "langgraph.prebuilt:ToolNode": uses("_tools_by_name"),
     },
     "a command of Deep Agents' local shell may outlive its step": {
-        "deepagents.backends:local_shell.LocalShellBackend.execute": uses("subprocess", "run"),
+        "deepagents.backends:local_shell.LocalShellBackend": _starts_commands,
         "deepagents.backends:protocol.SandboxBackendProtocol.aexecute": exists,
     },
     "an approval in Pydantic AI may not be tied to the tool calls that it was asked for": {

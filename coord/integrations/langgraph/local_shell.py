@@ -1,7 +1,8 @@
 """The commands of Deep Agents' `LocalShellBackend`, under the guard of `ctx.exec`.
 
-The library has no hook for starting a process. So a copy of its `execute` function gets another
-`subprocess.run`, and still validates the arguments and formats the result itself."""
+The library has no hook for starting a process. So a copy of the function that does it gets other
+globals, and still validates the arguments and formats the result itself. Up to version 0.7.32, that
+is `execute`, which calls `subprocess.run`. Later, `_execute` calls `Popen` and `_communicate`."""
 
 from __future__ import annotations
 
@@ -10,6 +11,7 @@ import io
 import math
 import subprocess
 import sys
+from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from types import FunctionType, MethodType, SimpleNamespace
@@ -22,20 +24,37 @@ from agentnode.handler.adapters import start_command
 def guarded(ctx: AsyncTaskContext, method: Any, cancelled: Future[None]) -> Any:
     """Return a replacement for `aexecute`, or the same method if the backend has its own way to
     execute. The command is killed once `cancelled` is done."""
-    if not (_is_from(method, "protocol") and _is_from(method.__self__.execute, "local_shell")):
+    if not _is_from(method, "protocol", "local_shell"):
         return method
-    own = method.__self__.execute
-    module = SimpleNamespace(**vars(subprocess) | {"run": partial(_run, ctx, cancelled)})
-    names = own.__globals__ | {"subprocess": module}
+    backend = method.__self__
+    own: Any = getattr(backend, "_execute", backend.execute)
+    if not (_is_from(backend.execute, "local_shell") and _is_from(own, "local_shell")):
+        return method
+    run, names = partial(_run, ctx, cancelled), dict(own.__globals__)
+    names["subprocess"] = module = SimpleNamespace(**vars(subprocess) | {"run": run})
+    if "_communicate" in own.__code__.co_names:
+        module.Popen = lambda line, **options: SimpleNamespace(args=line, options=options, pid=None)
+        names["_communicate"] = partial(_communicate, run, names.get("_CommandTimeout"))
     execute = FunctionType(own.__code__, names, None, own.__defaults__, own.__closure__)
     execute.__kwdefaults__ = own.__kwdefaults__
-    return partial(asyncio.to_thread, execute, own.__self__)
+    return partial(asyncio.to_thread, execute, backend, timeout=None)
 
 
-def _is_from(method: Any, module: str) -> bool:
+def _is_from(method: Any, *modules: str) -> bool:
     """Unlike `__module__`, the globals of a function are not copied by `functools.wraps`."""
     names = getattr(method, "__globals__", {}) if type(method) is MethodType else {}
-    return names.get("__name__") == f"deepagents.backends.{module}"
+    return names.get("__name__") in [f"deepagents.backends.{one}" for one in modules]
+
+
+def _communicate(
+    run: Callable[..., Any], timeout_error: Any, process: Any, timeout: float, *_: Any, **__: Any
+) -> tuple[str, str]:
+    try:
+        done = run(process.args, timeout=timeout, **process.options)
+    except subprocess.TimeoutExpired as late:
+        raise timeout_error(process.args, timeout, output=late.output, stderr=late.stderr) from None
+    process.returncode = done.returncode
+    return done.stdout, done.stderr
 
 
 def _run(ctx: AsyncTaskContext, cancelled: Future[None], line: str, **options: Any) -> Any:
@@ -43,9 +62,10 @@ def _run(ctx: AsyncTaskContext, cancelled: Future[None], line: str, **options: A
     command = start_command(ctx, line, max_bytes=sys.maxsize, linger_s=math.inf, **given)
     cancelled.add_done_callback(lambda _: command.interrupt())
     command.wait()
-    if command.timed_out:
-        raise subprocess.TimeoutExpired(line, options["timeout"])
-    codec = io.text_encoding(options.get("encoding")), options.get("errors")
+    errors = "replace" if command.timed_out else options.get("errors")  # it may split a character
+    encoding = io.text_encoding(options.get("encoding"))
     streams = (io.BytesIO(bytes(one)) for one in (command.stdout, command.stderr))
-    texts = (io.TextIOWrapper(one, *codec).read() for one in streams)
-    return subprocess.CompletedProcess(line, command.returncode, *texts)
+    stdout, stderr = (io.TextIOWrapper(one, encoding, errors).read() for one in streams)
+    if command.timed_out:
+        raise subprocess.TimeoutExpired(line, options["timeout"], stdout, stderr)
+    return subprocess.CompletedProcess(line, command.returncode, stdout, stderr)

@@ -58,7 +58,7 @@ RENAMES = {
     "google.genai:client.Client": "_api_client _interactions",
     "langgraph.prebuilt:ToolNode": "_tools_by_name",
     "pydantic_ai:_utils.run_in_executor": "run_sync",
-    "deepagents.backends:local_shell.LocalShellBackend.execute": "subprocess run",
+    "deepagents.backends:local_shell.LocalShellBackend": "_execute Popen _communicate",
     "pydantic_ai:capabilities.HandleDeferredToolCalls": "partial _ask_with_token",
     "pydantic_ai:external_events._OperationAsk": "inline",
     "pydantic_ai:Agent": "_output_validators",
