@@ -135,6 +135,9 @@ def _create_volumes(host: Terminal) -> None:
         "metadata": {"name": "local", "annotations": default},
         "provisioner": "kubernetes.io/no-provisioner",
         "allowVolumeExpansion": True,
+        # As for most clouds' disks. With immediate binding, the scheduler rejects a new pod first,
+        # and tries again only after five minutes if it misses that the claim has been bound.
+        "volumeBindingMode": "WaitForFirstConsumer",
     }
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
     volumes = []

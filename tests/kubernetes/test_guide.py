@@ -51,7 +51,8 @@ def host(machine: Terminal, request: pytest.FixtureRequest) -> Iterator[Terminal
     host.run("ln -s ../clone/deploy")
     yield host
     host.run(
-        "kubectl get pods,pvc --output wide; kubectl get events | tail; tail *.log || true\n"
+        "kubectl get pods,pvc --output wide; tail *.log || true\n"
+        "kubectl events --types Warning | tail --lines 30\n"
         "kubectl uncordon machine\n"
         "kubectl logs --selector app.kubernetes.io/name=coord --prefix --tail 30 || true\n"
         "cat *.pid | xargs --no-run-if-empty kill || true\n"
