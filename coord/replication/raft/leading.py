@@ -199,6 +199,7 @@ class Leading:
         """Do the periodic work of a leader."""
         progress = self._account.current()
         self.sending.tick(progress, now)
+        self.reads.finish()  # after a removal, no further answer may be needed, and none may come
         self._reading.begin()
         self._snapshots.tick_senders(progress, now)
         self._hand_over_if_unfit(now)

@@ -115,6 +115,17 @@ def test_a_leader_alone_knows_everything() -> None:
     assert leader.bound.age_ms(5) == 1
 
 
+def test_a_round_ends_when_the_leader_becomes_the_only_member() -> None:
+    leader, peers = Follower(), {"n2"}
+    rounds = StalenessRounds(peers.issubset)
+    rounds.begin(5, leader.bound, {})
+    peers.clear()
+    leader.time += 100
+    for _ in range(2):
+        rounds.begin(6, leader.bound, {})
+    assert leader.bound.age_ms(6) == 1
+
+
 def lead(world: World) -> None:
     """Its first entry is committed."""
     world.lead()

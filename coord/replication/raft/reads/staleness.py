@@ -111,7 +111,7 @@ class StalenessRounds:
         if self._round is None:
             self._round = _Round(index, own.mark(), self._marks, sent)
             self._marks = {}
-            self._finish(own)
+        self._finish(own)  # the only member gets no answers, even to a round from before a removal
 
     def answered(self, peer_id: str, message: Message, own: StalenessBound) -> None:
         """Take a follower's answer to an append."""
