@@ -27,8 +27,10 @@ def guarded(ctx: AsyncTaskContext, method: Any, cancelled: Future[None]) -> Any:
     if not _is_from(method, "protocol", "local_shell"):
         return method
     backend = method.__self__
-    own: Any = getattr(backend, "_execute", backend.execute)
-    if not (_is_from(backend.execute, "local_shell") and _is_from(own, "local_shell")):
+    own = backend.execute
+    if _is_from(own, "local_shell") and "_execute" in own.__code__.co_names:
+        own = getattr(backend, "_execute", None)
+    if not _is_from(own, "local_shell"):
         return method
     run, names = partial(_run, ctx, cancelled), dict(own.__globals__)
     names["subprocess"] = module = SimpleNamespace(**vars(subprocess) | {"run": run})
