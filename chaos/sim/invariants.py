@@ -84,7 +84,7 @@ class Invariants:
         self._locks = LockChecks()
         self._revocations = Revocations()
         self._marks: Marks | None = None  # of the state when it was last checked
-        self._stamped: dict[bytes, float] = {}  # entry -> time of its creation
+        self._stamped: dict[tuple[int, bytes], list[float]] = {}  # term, entry -> when proposed
         self._slowest = float("inf")  # minimum of (stamp - fastest clock) so far
         self._tokens: dict[int, tuple[Any, ...]] = {}
 
@@ -212,9 +212,10 @@ class Invariants:
 
     # Entries
 
-    def stamped(self, data: bytes, now_s: float) -> None:
-        """Record the creation of an entry."""
-        self._stamped.setdefault(data, now_s)
+    def stamped(self, term: int, data: bytes, now_s: float) -> None:
+        """Record the creation of an entry. The same bytes can recur, because a leader's clock
+        continues from an earlier entry after a failover or a refused write."""
+        self._stamped.setdefault((term, data), []).append(now_s)
 
     def apply(self, node: SimNode, index: int, term: int, data: bytes, applied: Applied) -> None:
         """Check an entry that a node has applied, and its result."""
@@ -241,7 +242,7 @@ class Invariants:
         batch = to_batch(data, decode_command=self._build.decode)
         self.results[index] = applied = self.machine.apply(batch)
         self.values.update((ref.key, stored) for ref, stored in applied.values)
-        self._time(data)
+        self._time(term, data)
         commands = [request.command for request in batch.requests]
         wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
         wrong = wrong or self._admission.check(self.machine.state, commands)
@@ -264,11 +265,12 @@ class Invariants:
             raise Violation(f"after entry {self.highest_applied}, {violation}") from violation
         self._marks = mark(state, domains)
 
-    def _time(self, data: bytes) -> None:
+    def _time(self, term: int, data: bytes) -> None:
         """Check that no more cluster time passes between two entries than on the fastest clock."""
-        made_s = self._stamped.get(data)
-        if made_s is None:
+        proposed = self._stamped.get((term, data))
+        if not proposed:
             raise Violation("an entry was applied that nobody proposed")
+        made_s = proposed.pop(0)  # the entries of a term are applied in the order of their creation
         behind = self.machine.now_ms - made_s * 1000 * MAX_RATE
         if behind > self._slowest + STAMP_SLACK_MS:
             raise Violation(

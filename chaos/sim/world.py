@@ -386,7 +386,7 @@ class World:
             self.guard(self.invariants.leases, node, self.nodes.values())
 
     def node_stamped(self, node: SimNode, data: bytes) -> None:
-        self.invariants.stamped(data, self.clock.now)
+        self.invariants.stamped(node.term, data, self.clock.now)
         self.bounds.stamped(data)
 
     def node_applied(

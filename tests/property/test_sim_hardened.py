@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from chaos.sim.plan import PROFILES, make_plan
+from chaos.sim.runner import run_one
+from chaos.sim.search import search_plan
 from chaos.sim.world import World
 from coord.core.auth.queries import guarded
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -95,6 +97,13 @@ def test_every_profile_is_clean(profile: str, seed: int) -> None:
 @pytest.mark.parametrize(("seed", "nodes", "profile"), FOUND)
 def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None) -> None:
     report = run_seed(seed, nodes=nodes, profile=profile, level=0)
+    assert report.failure is None, told(report)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [804174627570, 804174628465])
+def test_an_entry_that_is_proposed_twice_is_not_taken_for_a_jump_of_time(seed: int) -> None:
+    report = run_one(search_plan(seed, nodes=3, profile="swarm", level=14))
     assert report.failure is None, told(report)
 
 

@@ -233,7 +233,7 @@ class HardenedNode(SimNode):
 
     def propose(self, data: bytes) -> SimOutcome:
         index, term = self._up().propose(data)
-        self.stamped(data)  # not if it was refused: the next leader may propose the same bytes
+        self.stamped(data)  # not if it was refused
         outcome = self.scheduler.create_future()
         self._pending[index] = (term, outcome)
         if not self._flush_scheduled:  # send all proposals of one turn together

@@ -47,7 +47,7 @@ def log(*terms: int) -> list[Entry]:
 def apply(invariants: Invariants, index: int, term: int, now_ms: int, at_s: float) -> None:
     """An entry of `term` is made at `at_s` and applied by a node of that term."""
     data = encode_envelope(now_ms, 0, [])
-    invariants.stamped(data, at_s)
+    invariants.stamped(term, data, at_s)
     applied = Applied([], [], 0)
     invariants.apply(node(term=term), index, term, data, applied)
 
@@ -171,6 +171,30 @@ def test_cluster_time_ahead_of_every_clock() -> None:
     apply(invariants, 2, 1, 2_040, 11.0)  # a clock that is 4 % fast
     with pytest.raises(Violation, match="leases were shortened"):
         apply(invariants, 3, 1, 4_000, 12.0)
+
+
+def test_the_next_leader_may_propose_the_bytes_of_a_lost_entry() -> None:
+    """Both continue from the same entry, and in a dispute the time of day follows the log too."""
+    invariants = Invariants()
+    apply(invariants, 1, 1, 1_000, 10.0)
+    invariants.stamped(1, encode_envelope(1_500, 0, []), 10.5)  # its leader is cut off
+    apply(invariants, 2, 2, 1_100, 15.0)
+    apply(invariants, 3, 2, 1_500, 15.4)
+    with pytest.raises(Violation, match="leases were shortened"):
+        apply(invariants, 4, 2, 1_700, 15.5)
+
+
+def test_a_leader_may_propose_the_same_bytes_twice() -> None:
+    """After a refused write, its clock continues from the last entry that it has applied."""
+    invariants, data = Invariants(), encode_envelope(1_100, 0, [])
+    apply(invariants, 1, 1, 1_000, 10.0)
+    invariants.stamped(1, data, 10.1)
+    invariants.stamped(1, later := encode_envelope(1_200, 0, []), 10.2)
+    invariants.stamped(1, data, 11.1)
+    for index, entry in enumerate([data, later, data], 2):
+        invariants.apply(node(term=1), index, 1, entry, Applied([], [], 0))
+    with pytest.raises(Violation, match="nobody proposed"):
+        invariants.apply(node(term=1), 5, 1, data, Applied([], [], 0))
 
 
 def test_an_entry_nobody_made() -> None:
