@@ -21,6 +21,7 @@ from coord.client import InvalidArgumentError, LockNotAcquiredError, StaleFencin
 from coord.testing import crash_everywhere
 from tests.support.blobs import checked_state
 from tests.support.cross_products import sampled
+from tests.support.handler_threads import clock_held
 
 
 class World:
@@ -222,10 +223,9 @@ async def test_the_threads_of_one_run_exclude_each_other(fleet):
             ctx.step(write, ctx.step(read, key=f"read {number}") + 1)
 
     def body(ctx):
-        with ThreadPoolExecutor(2) as pool:
+        with clock_held(fleet.cluster), ThreadPoolExecutor(2) as pool:
             list(pool.map(lambda number: job(ctx, number), range(2)))
 
-    # While one thread waits for the lock, virtual time does not wait for the other.
     await (await fleet.start(fleet.task(body))).result()
     assert world.value == 2
 
@@ -237,7 +237,7 @@ async def test_threads_keep_their_blocks_if_a_replay_starts_them_in_another_orde
             ctx.step(write, value + 1, key=f"write {number}")
 
     def body(ctx):
-        with ThreadPoolExecutor(2) as pool:
+        with clock_held(cluster), ThreadPoolExecutor(2) as pool:
             if world.outages["write"]:
                 pool.submit(job, ctx, 0).result()
             list(pool.map(job, [ctx, ctx], [1, 0]))
@@ -748,16 +748,10 @@ async def test_nor_is_a_thread_that_does(fleet):
             ctx.client.mailboxes.receive("empty", wait_ms=2_000)
             ctx.step(write, value + 1)
 
-    loop, time = asyncio.get_running_loop(), fleet.cluster._time
-
     def body(ctx):
-        # Virtual time knows only the handler's thread. Without a second one in its count, it would
-        # race ahead while one job waits and the other works.
-        loop.call_soon_threadsafe(time.thread_works)
-        with ThreadPoolExecutor(2) as pool:
+        with ThreadPoolExecutor(2) as pool, clock_held(fleet.cluster):
             jobs = [pool.submit(job, ctx, number) for number in (0, 1)]
             next(as_completed(jobs))
-            loop.call_soon_threadsafe(time.thread_rests)
         for one in jobs:
             one.result()
 

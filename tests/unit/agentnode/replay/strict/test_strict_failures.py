@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agentnode import SideEffectNotDoneError, TaskFailedError
+from tests.support.handler_threads import clock_held
 from tests.support.strict import act, charge, slowly, world
 
 
@@ -153,7 +154,7 @@ async def test_repeated_calls_do_not_deadlock_on_their_semaphore(app, permits):
 
 async def test_repeated_calls_do_not_deadlock_on_their_thread_pool(app):
     def fan_out(ctx):
-        with ThreadPoolExecutor(1) as pool:
+        with ThreadPoolExecutor(1) as pool, clock_held(app.cluster):
             jobs = [pool.submit(lambda name: ctx.step(act, name), name) for name in "abc"]
         found = [one.result() for one in jobs]
         ctx.wait("go")
