@@ -68,7 +68,7 @@ async def read_final_state(
     how long the write took in milliseconds, or None if it did not succeed in time."""
     write_ms = await _first_write_ms(client, f"{prefix}chaos-after")
     if write_ms is not None:
-        quiet = Surroundings(_patient(around), around.recorder, asyncio.Event())
+        quiet = Surroundings(_patient(around), around.recorder, asyncio.Event(), FINISH_TIMEOUT_MS)
         for workload in workloads:
             await workload.finish(quiet)
     return write_ms

@@ -35,11 +35,13 @@ class WorkloadOptions:
 @dataclass(slots=True)
 class Surroundings:
     """The environment of a workload's clients. `connect(name, **options)` returns a client of the
-    store, to be entered with `async with`."""
+    store, to be entered with `async with`. `timeout_ms` is the deadline of that client's calls, if
+    it is not the workload's."""
 
     connect: Connect
     recorder: Recorder
     stopping: asyncio.Event
+    timeout_ms: int | None = None
 
     async def rest(self, seconds: float) -> None:
         """Sleep, but not beyond the end of the run."""
@@ -81,7 +83,7 @@ class Workload(ABC):
                 group.create_task(self.run_client(number, rng, around))
 
     def process(self, around: Surroundings) -> Process:
-        return Process(around.recorder, self.name, self.options.timeout_ms)
+        return Process(around.recorder, self.name, around.timeout_ms or self.options.timeout_ms)
 
     def pause_s(self, rng: random.Random) -> float:
         """Draw the pause of one client between calls, so that all clients together keep to the

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import io
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from chaos.histories import recorder as recording
 from chaos.histories.history import parse_event
 from chaos.histories.recorder import Process, Recorder, RefusedError
+from chaos.run.settle import read_final_state
 from chaos.stores.memory import MemoryKv, MemoryStore
 from chaos.workloads import WORKLOADS
 from chaos.workloads.base import Surroundings, WorkloadOptions
@@ -117,3 +119,21 @@ async def test_what_is_written_can_be_read_again() -> None:
     assert [parse_event(line, n) for n, line in enumerate(lines, 1)] == recorder.events
     assert [event.i for event in recorder.events] == [0, 1, 2]
     assert recorder.events[2].process == "nemesis"
+
+
+@on_virtual_time
+@pytest.mark.parametrize(("read_s", "is_hung"), [(19.9, False), (23.1, True)])
+async def test_a_final_read_hangs_only_after_its_own_longer_deadline(monkeypatch, read_s, is_hung):
+    get = MemoryKv.get
+
+    async def slow_get(*arguments):
+        await asyncio.sleep(read_s)
+        return await get(*arguments)
+
+    monkeypatch.setattr(MemoryKv, "get", slow_get)
+    store, recorder = MemoryStore(), Recorder()
+    around = Surroundings(store.connect, recorder, asyncio.Event())
+    workload = WORKLOADS["register"](WorkloadOptions(), 1)
+    await read_final_state(AsyncMock(), [workload], around)
+    assert recorder.events
+    assert bool(recorder.hung) == is_hung
