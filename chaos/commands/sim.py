@@ -27,6 +27,7 @@ from chaos.sim.shrink import MAX_RUNS, shrink
 from coord.common.machine import usable_cpus
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
+from coord.common.terminal.text import counted
 
 MIN_NODES, MAX_NODES = 3, 7
 _DRAWN = (RAFT, SWARM)  # profiles in which each seed draws its own settings
@@ -206,7 +207,7 @@ class _Screen:
             passed = f"{account.seconds / 60:.1f} of {self._minutes:g} minutes"
             typer.echo(
                 f"{passed if account.seconds < self._minutes * 60 else 'finishing'}: "
-                f"{len(account.digests)} seeds, {len(account.failures)} failing, "
+                f"{counted(len(account.digests), 'seed')}, {len(account.failures)} failing, "
                 f"{len(account.states)} of {len(RareState)} rare states",
                 err=True,
             )
@@ -223,7 +224,8 @@ class _Screen:
                 for state in sorted(RareState, key=lambda one: -account.states[one]):
                     typer.echo(f"{account.states[state] or 'not reached':>13}  {state}")
             typer.echo(
-                f"{summary['seeds']} seeds, {summary['simulated_s']:.0f} simulated seconds, "
+                f"{counted(summary['seeds'], 'seed')}, "
+                f"{summary['simulated_s']:.0f} simulated seconds, "
                 f"{summary['operations']} operations, {summary['faults']} faults, "
                 f"{len(account.failures)} failing; "
                 f"histories {summary['history_sha256'][:16]}; {summary['seconds']} s"

@@ -27,9 +27,10 @@ EVERY_LINES_S = 5.0
 @contextlib.contextmanager
 def progress(console: Console, options: RunOptions) -> Iterator[Callable[[Run], None]]:
     """Show a live view on a terminal, or print a line at intervals elsewhere."""
+    at_most = "at most " if options.max_faults else ""
     console.print(
         f"chaos run: {escape_line(options.cluster) or counted(options.nodes, 'node')}, "
-        f"{work_of(options)} under {faults_of(options)}, {options.duration_s:g} s, "
+        f"{work_of(options)} under {faults_of(options)}, {at_most}{options.duration_s:g} s, "
         f"seed {options.seed}",
         highlight=False,
         markup=False,

@@ -116,7 +116,7 @@ def test_a_search_ends_on_time_and_counts_rare_states() -> None:
     ended = run("--search", "0", "--seeds", "1:100", "-o", "json")
     assert ended.exit_code == 0, ended.output
     assert "from seed 1," in ended.stderr
-    assert "1 seeds, 0 failing" in ended.stderr
+    assert "1 seed, 0 failing" in ended.stderr
     summary = json.loads(ended.stdout)
     assert set(summary["states_reached"].values()) == {1}
     assert sorted([*summary["states_reached"], *summary["states_not_reached"]]) == sorted(RareState)
