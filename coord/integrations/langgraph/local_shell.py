@@ -28,13 +28,13 @@ def guarded(ctx: AsyncTaskContext, method: Any, cancelled: Future[None]) -> Any:
         return method
     backend = method.__self__
     own = backend.execute
-    if _is_from(own, "local_shell") and "_execute" in own.__code__.co_names:
-        own = getattr(backend, "_execute", None)
+    if _is_from(own, "local_shell") and hasattr(own.__globals__["LocalShellBackend"], "_execute"):
+        own = backend._execute
     if not _is_from(own, "local_shell"):
         return method
     run, names = partial(_run, ctx, cancelled), dict(own.__globals__)
     names["subprocess"] = module = SimpleNamespace(**vars(subprocess) | {"run": run})
-    if "_communicate" in own.__code__.co_names:
+    if "_communicate" in names:
         module.Popen = lambda line, **options: SimpleNamespace(args=line, options=options, pid=None)
         names["_communicate"] = partial(_communicate, run, names.get("_CommandTimeout"))
     execute = FunctionType(own.__code__, names, None, own.__defaults__, own.__closure__)
