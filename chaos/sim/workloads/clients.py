@@ -51,6 +51,7 @@ LEASE_MS = 1_500
 HOLD_BACK_MS = 250  # the time for which the proposer may hold back a heartbeat
 ATTEMPT_S = CALL_S
 PATIENCE_S = 4.0
+WAKE_S = 1.0  # the time after the healing at which long pauses end, if no write has succeeded
 CLAIM_WAITS_S = (0.0, 0.1, 0.4)
 KEYS = ("a", "b", "c")
 LOCKS = ("red", "green")
@@ -592,6 +593,8 @@ class SimClient:
         self._promises.record(now, self._process, kind, call.f, call.key, shown)
         if kind == "info":
             self._process += 1_000
-        rng = self._rng
-        pause = rng.random() * self._plan.think_s if rng.random() < 0.98 else rng.uniform(1, 4)
+        rng, plan = self._rng, self._plan
+        pause = rng.random() * plan.think_s if rng.random() < 0.98 else rng.uniform(1, 4)
+        if self._promises.written_at <= plan.storm_s:  # the check of progress needs a caller
+            pause = min(pause, max(plan.storm_s + WAKE_S - now, plan.think_s))
         self._clock.after(pause, self._next)

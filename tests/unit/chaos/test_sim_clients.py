@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -12,6 +14,7 @@ from chaos.sim.nodes.service import Done, Outcome
 from chaos.sim.plan import make_plan
 from chaos.sim.promises import Promises
 from chaos.sim.workloads.clients import SESSION_MS, SimClient
+from coord.core.base.refusal import Reason, Rejected
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
 from coord.core.tasks.commands.claim import Claimed
@@ -55,3 +58,17 @@ def test_an_empty_claim_is_not_logged_and_keeps_no_session_alive(renews: bool) -
             promises.granted(*given)
     else:
         promises.granted(*given)
+
+
+def test_a_client_keeps_trying_after_the_healing_until_a_write_is_acknowledged():
+    """The check of progress would blame the cluster for a client's long pause."""
+    plan = replace(make_plan(0), storm_s=5.0, think_s=0.25)
+    answers, clock, promises = Answers(), SimClock(), Promises()
+    answers.reply = Rejected(Reason.SESSION_NOT_FOUND, "")
+    for number in range(100):
+        SimClient(number, plan, clock, answers, promises)
+    clock.run_until(9.0)
+    for number in range(100):
+        calls = [one for one in promises.events if one.process == number and one.type == "invoke"]
+        times = [6.0, *(one.t / 1e9 for one in calls if one.t > 6e9), 9.0]
+        assert max(later - earlier for earlier, later in pairwise(times)) < 0.26
