@@ -32,6 +32,11 @@ class Bounds:
         """Record the size of a new entry."""
         self._largest = max(self._largest, len(data) + OVERHEAD_BYTES)
 
+    def leads(self, node: SimNode) -> None:
+        """Exempt a leader from the followers' limit on unsynced entries, because its own entries
+        may still wait for the disk after it steps down."""
+        self._led[node.node_id] = node.run
+
     def sends(self, node: SimNode, message: dict[str, Any]) -> None:
         """Check the size of a message that a node sends."""
         if not isinstance(node, HardenedNode):
@@ -54,7 +59,6 @@ class Bounds:
         more = max(settings.batch_bytes, self._largest) * 2
         lead = replica.account.while_leading()
         if lead is not None:
-            self._led[node.node_id] = node.run
             for peer_id, flow in lead.flows.items():
                 what, bound = f"in flight to {peer_id}", settings.max_in_flight_bytes + more
                 self._check(node, what, flow.in_flight_bytes, bound)

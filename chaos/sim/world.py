@@ -382,6 +382,7 @@ class World:
             if self._probes is not None:
                 self._probes.read(node.node_id)
         if leads:
+            self.bounds.leads(node)
             self.guard(self.invariants.leader, node)
             self.guard(self.invariants.leases, node, self.nodes.values())
 
