@@ -39,7 +39,7 @@ def _version() -> str:
             timeout=5,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return version
     commit = found.stdout.strip()
     return f"{version}, commit {commit}" if found.returncode == 0 and commit else version

@@ -72,7 +72,7 @@ async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[LocalCluster]
 
 # The older form of wrappers: this plugin is loaded in environments with any version of pytest.
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Show the seed with a test that has failed."""
     report = (yield).get_result()
     seed = item.stash.get(_SEED, None)

@@ -47,7 +47,7 @@ def is_model_call(request: Any = None, url: object = None, *_: object, **options
 
     try:
         return bool(BEDROCK_PATH.search(path) or _model_call(path, read) or _is_other(path, read))
-    except (TypeError, ValueError):  # the body is a stream, or not JSON
+    except TypeError, ValueError:  # the body is a stream, or not JSON
         return False
 
 
@@ -79,7 +79,7 @@ def body_of(request: Any) -> object:
         return {one.name: getattr(one, "value", None) for one in form}
     try:
         return _parse(request.content)
-    except (ValueError, RuntimeError):  # the latter if the body is streamed
+    except ValueError, RuntimeError:  # the latter if the body is streamed
         return None
 
 

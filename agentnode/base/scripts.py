@@ -39,7 +39,7 @@ def members_of(owner: object) -> Mapping[str, Any]:
     """Return the `__dict__` of a module or class. `getattr` would make a lazy one import itself."""
     try:
         members: Mapping[str, Any] = object.__getattribute__(owner, "__dict__")
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return {}
     return members
 

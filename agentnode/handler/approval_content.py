@@ -71,7 +71,7 @@ def _typed_like(model: Any, plain: Any) -> Any:
     if type(model) in _LISTS and isinstance(plain, list):
         models = list(model) or [None]
         models += models[-1:] * (len(plain) - len(models))
-        return type(model)(map(_typed_like, models, plain))
+        return type(model)(map(_typed_like, models, plain, strict=False))
     if type(model) in _PLAIN or plain is None:
         return plain
     return ValueType(type(model), strict=False).read(json.dumps(plain).encode())

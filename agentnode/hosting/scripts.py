@@ -68,7 +68,7 @@ class Script:
             return ""
         try:
             stored = (await client.workflows.get_definition(graph)).definition
-        except (NotFoundError, PermissionDeniedError):
+        except NotFoundError, PermissionDeniedError:
             return ""
         used = tasks_in(stored or WorkflowDefinition())
         if used and are_namesakes(starter, self._own) and used.isdisjoint(known):

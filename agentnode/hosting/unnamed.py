@@ -46,7 +46,7 @@ async def automatic_id(
         foreign.add(key)
         await client.kv.put(key, earlier)
         raise
-    except (TaskFailedError, WorkflowFailedError, ValueError):  # or the result has another type
+    except TaskFailedError, WorkflowFailedError, ValueError:  # or the result has another type
         await client.kv.delete(key)
         raise
     await client.kv.delete(key)

@@ -94,7 +94,7 @@ async def working(
                 if is_server:
                     running.add_done_callback(_report_failure)
                 yield Started(worker, running)
-            except (asyncio.CancelledError, KeyboardInterrupt):
+            except asyncio.CancelledError, KeyboardInterrupt:
                 worker.stop()  # the second call skips the drain
                 raise
             finally:

@@ -37,7 +37,7 @@ def _definitions(source: str) -> dict[tuple[str, int], Definition]:
     try:
         with warnings.catch_warnings(action="ignore"):  # the import has reported them
             tree = parse(source)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return {}
     found: dict[tuple[str, int], Definition] = {}
     for node in ast.walk(tree):
@@ -65,6 +65,6 @@ def managers_around(code: CodeType, line: int) -> list[list[str]]:
 def _blocks_in(file: str) -> list[ast.With]:
     try:
         tree = parse("".join(linecache.getlines(file)))
-    except (SyntaxError, ValueError):  # the file has changed since it was imported
+    except SyntaxError, ValueError:  # the file has changed since it was imported
         return []
     return [node for node in ast.walk(tree) if isinstance(node, ast.With)]

@@ -20,7 +20,7 @@ def value_in(data: bytes) -> Any:
     """Return stored bytes as JSON if they are that."""
     try:
         return json.loads(data or b"null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return data
 
 

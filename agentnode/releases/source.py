@@ -264,7 +264,7 @@ def _walk(top: Path) -> Iterator[Path]:
 def _nodes_in(path: Path) -> list[ast.AST]:
     try:
         return list(ast.walk(parse(path.read_bytes())))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return []  # the application cannot import it either
 
 

@@ -430,7 +430,7 @@ def task_as_json(claim: ClaimedTask) -> bytes:
     for name, data in (("payload", claim.payload), ("checkpoint", claim.checkpoint)):
         try:
             task[name] = _exact(data) if data else None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             task[f"{name}_base64"] = base64.b64encode(data).decode()
     return _encoded(task) + b"\n"
 

@@ -44,7 +44,7 @@ def _load_module(name: str) -> ModuleType:
         if name.endswith(".py"):
             return _load_file(Path(name))
         return importlib.import_module(name)
-    except (LoadError, KeyboardInterrupt):
+    except LoadError, KeyboardInterrupt:
         raise
     except ModuleNotFoundError as error:
         raise LoadError(f"cannot load {name!r}: {error}{_place(error)}") from None

@@ -304,7 +304,7 @@ async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
 async def _next_message(reader: asyncio.StreamReader) -> dict[str, Any] | None:
     try:
         return dict(json.loads(await reader.readline()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

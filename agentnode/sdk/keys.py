@@ -92,7 +92,7 @@ def _part(source: ArgumentKey, arguments: Mapping[str, Any]) -> Any:
     for part in parts:
         try:
             value = value[part] if isinstance(value, Mapping) else getattr(value, part)
-        except (KeyError, AttributeError):
+        except KeyError, AttributeError:
             kind = type(value).__name__
             raise TypeError(f"{_shown(source)}: a {kind} has no {part!r}") from None
     return value

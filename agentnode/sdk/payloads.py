@@ -121,6 +121,6 @@ def _keys(payload: bytes) -> set[str]:
     """Return the keys of a JSON object; none for any other payload."""
     try:
         data: Any = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return set()
     return set(data) if isinstance(data, dict) else set()

@@ -52,7 +52,7 @@ async def _as_stored(
     Return None if the payload is unknown, as it may be once the task has completed."""
     try:
         task = await client.tasks.get(task_id)
-    except (NotFoundError, PermissionDeniedError):
+    except NotFoundError, PermissionDeniedError:
         return None
     if task.payload_dropped:
         return None

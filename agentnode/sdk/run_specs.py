@@ -32,7 +32,7 @@ def digest_of(arguments: Mapping[str, Any], payload: bytes) -> str:
     """The payload alone would not do, because the order of a set differs between processes."""
     try:
         data = _canonical(list(arguments.values())).encode()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         data = payload
     return hashlib.sha256(data).hexdigest()[:24]
 

@@ -199,7 +199,7 @@ class WorkflowFunction(Generic[P, R]):
         its arguments are written."""
         try:
             first = await client.workflows.get(workflow_id, without_nodes=True)
-        except (NotFoundError, PermissionDeniedError):
+        except NotFoundError, PermissionDeniedError:
             return False
         is_alike = first.name == self.name and first.attributes == (attributes or {})
         return is_alike and self._signature.has_same_arguments(first.input, payload)

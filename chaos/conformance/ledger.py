@@ -27,7 +27,7 @@ class Report:
             required = str(fields["task_id"]), int(fields["token"]), str(fields["point"])
             self.task_id, self.token, self.point = required
             self.value = fields.get("value")
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             self.point = f"a malformed report: {line[:200].decode(errors='replace').strip()}"
 
     def answer(self, value: str = "") -> str:

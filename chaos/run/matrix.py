@@ -222,7 +222,7 @@ def read_result(cell: Cell, seed: int, directory: Path, took_s: float, code: int
     """Read the result that a run left in its directory."""
     try:
         found: dict[str, Any] = json.loads((directory / "results.json").read_text("utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         trouble = f"no results, exit code {code}; see {CELLS}/{directory.name}/run.log"
         return CellResult(cell, seed, "unknown", took_s, trouble=trouble)
     judged = {**found["workloads"], **found["promises"]}

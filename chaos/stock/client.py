@@ -53,7 +53,7 @@ class StockClient:
                 found = await ask(address, asked, self._timeout_s)
             except ConnectionRefusedError:
                 continue
-            except (OSError, TimeoutError):
+            except OSError, TimeoutError:
                 break
             if "unknown" in found:
                 break

@@ -182,7 +182,7 @@ class Door:
         task.add_done_callback(self._tasks.discard)
         try:
             await self._serve(reader, writer)
-        except (OSError, TimeoutError, asyncio.CancelledError):
+        except OSError, TimeoutError, asyncio.CancelledError:
             # connections end in many ways here, and all of them are intended
             writer.transport.abort()
         else:

@@ -54,7 +54,7 @@ def _inode(port: int, peer_port: int) -> int:
             kernel.settimeout(0.1)
             kernel.send(header + body)
             answer = kernel.recv(4_096)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return 0
     _, kind, *_ = HEADER.unpack_from(answer)
     if kind != SOCK_DIAG_BY_FAMILY:

@@ -126,7 +126,7 @@ def _run_explained() -> int:
     """Run the command, and turn an error of the client into a CommandError."""
     try:
         return run_app(app, "coord")
-    except (CommandError, WrongUsageError):
+    except CommandError, WrongUsageError:
         raise
     except Exception as error:
         from coord.client.transport.errors import CoordError  # not every command loads the client

@@ -31,7 +31,7 @@ def install_source() -> Source | None:
     for installed in distributions(name=PACKAGE, path=[str(IMPORT_ROOT)]):
         try:
             return _recorded_source(json.loads(installed.read_text("direct_url.json") or ""))
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             continue
     return None
 
@@ -40,7 +40,7 @@ def _is_clone(folder: Path) -> bool:
     try:
         with (folder / "pyproject.toml").open("rb") as file:
             return bool(tomllib.load(file)["project"]["name"] == PACKAGE)
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return False
 
 

@@ -105,7 +105,7 @@ def utc_time(unix_ms: int) -> str:
     """Return a time for people."""
     try:
         return f"{dt.datetime.fromtimestamp(unix_ms // 1000, dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
-    except (OverflowError, OSError, ValueError):
+    except OverflowError, OSError, ValueError:
         return f"{unix_ms} ms after 1970"
 
 

@@ -25,5 +25,5 @@ def _is_stopped_local_cluster(endpoints: str) -> bool:
     try:
         cluster = LocalCluster(default_directory())
         return given <= set(cluster.endpoints) and not any(one.pid for one in cluster.status())
-    except (LocalClusterError, OSError, RuntimeError):  # no such cluster, or no home directory
+    except LocalClusterError, OSError, RuntimeError:  # no such cluster, or no home directory
         return False

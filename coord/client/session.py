@@ -450,7 +450,7 @@ class SessionKeeper:
                 await self.confirm(session, Deadline(max(session.ttl_ms, 1_000)))
             except SessionExpiredError:
                 return
-            except (UnauthenticatedError, PermissionDeniedError):
+            except UnauthenticatedError, PermissionDeniedError:
                 period_s = session.ttl_ms / 3_000  # somebody may give this client its rights again
                 continue
             except CoordError:

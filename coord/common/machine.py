@@ -62,7 +62,7 @@ def _machine_bytes(root: Path) -> int:
             return _number(line.split()[1]) * 1024
     try:
         return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    except (AttributeError, OSError, ValueError):  # Windows has no sysconf
+    except AttributeError, OSError, ValueError:  # Windows has no sysconf
         return 0
 
 

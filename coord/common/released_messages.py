@@ -175,7 +175,7 @@ def blocker_reason(unblocks_when: str) -> str:
 def _unquoted(found: re.Match[str] | None) -> str:
     try:
         return str(ast.literal_eval(found[1])) if found else ""
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return ""
 
 

@@ -123,7 +123,7 @@ def writers_in(value: bytes) -> Writers | None:
         runs, of_all, of_any, has_unknown, is_cut = json.JSONDecoder().raw_decode(text)[0]
         terms = tuple(map(str, of_all)), tuple(map(str, of_any))
         return Writers(tuple(map(int, runs)), *terms, bool(has_unknown), bool(is_cut))
-    except (ValueError, TypeError, OverflowError, RecursionError):
+    except ValueError, TypeError, OverflowError, RecursionError:
         return UNKNOWN
 
 

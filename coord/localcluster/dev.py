@@ -148,7 +148,7 @@ def _kept_layout(folder: Path) -> Layout | None:
         )
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         raise DevError(f"{folder / LAYOUT_FILE} is not a valid 'coord dev' layout file") from None
 
 

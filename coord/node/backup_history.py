@@ -209,7 +209,7 @@ async def end_branches(backend: Backend) -> None:
         if backend.leadership.is_ready_leader:
             try:
                 await end_previous_branch(backend)
-            except (CallError, ReplicationError):
+            except CallError, ReplicationError:
                 pause_s = _RETRY_S
             if term != backend.leadership.term:
                 continue

@@ -33,7 +33,7 @@ async def can_connect(address: str, timeout_s: float) -> bool:
     try:
         host, port = split_address(address)
         found = await ip_addresses(host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     attempts = [_connects(ip_address, port, timeout_s) for ip_address in found]
     return any(await asyncio.gather(*attempts))

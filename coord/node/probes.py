@@ -121,7 +121,7 @@ class ProbeServer:
                     writer.write(head.encode() + (b"" if method == b"HEAD" else body))
                     await writer.drain()
             writer.close()
-        except (OSError, EOFError, asyncio.LimitOverrunError):
+        except OSError, EOFError, asyncio.LimitOverrunError:
             writer.transport.abort()
 
     async def _answer(self, method: bytes, path: bytes) -> _Response:

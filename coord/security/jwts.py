@@ -136,7 +136,7 @@ class JwtChecker:
                     leeway=_LEEWAY_S,
                     options={"require": ["exp", "iss", "aud", rules.user_claim]},
                 )
-            except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError):
+            except jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError:
                 continue  # it belongs to another key
             except jwt.PyJWTError as error:
                 refused = error
@@ -159,7 +159,7 @@ class JwtChecker:
             raise JwtError(f"the JWT has {len(text)} characters; the maximum is {MAX_CHARS}")
         try:
             header = jwt.get_unverified_header(text)
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             raise JwtError(
                 "the credentials are neither a token of this cluster nor a JWT"
             ) from None

@@ -182,7 +182,7 @@ def _chain(path: Path, text: bytes) -> list[x509.Certificate]:
         chain = x509.load_pem_x509_certificates(text)
         for certificate in chain:
             _ = certificate.extensions  # parsed on first use
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         raise CertificateError(f"{path}: is not a PEM certificate; {_RENEW}") from None
     return chain
 
@@ -208,7 +208,7 @@ def _check_key(path: Path, text: bytes, leaf_path: Path, leaf: x509.Certificate)
 def _has_key(certificate: x509.Certificate, key: object) -> bool:
     try:
         return certificate.public_key() == key
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         return False
 
 
@@ -284,7 +284,7 @@ def identity_of(certificate: x509.Certificate) -> Identity | None:
 def _names_of(certificate: x509.Certificate, kind: Any) -> list[Any]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return []
     return list(names.get_values_for_type(kind))
 

@@ -79,7 +79,7 @@ def is_password(password: str, text: str) -> bool:
         if len(password) > MAX_PASSWORD_CHARS:
             return False
         Argon2id.verify_phc_encoded(_bytes_of(password), text)
-    except (InvalidKey, ValueError):
+    except InvalidKey, ValueError:
         return False
     return True
 

@@ -74,7 +74,7 @@ def handshake_problem(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> st
 def _key_type(certificate: x509.Certificate) -> str:
     try:
         key = certificate.public_key()
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         return "unknown"
     usual = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     is_usual = usual in certificate.tbs_certificate_bytes

@@ -82,7 +82,7 @@ def token_in(text: str) -> Token:
     if len(parts) == 4:
         try:
             endpoints = tuple(_decode(parts[3]).decode().split(","))
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             raise ValueError("the token is malformed: copy all of it, on one line") from None
     return Token(TokenKind(parts[0]), parts[2], parts[1], endpoints)
 

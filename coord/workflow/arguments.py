@@ -58,7 +58,7 @@ def field_of(data: bytes, name: str) -> bytes | None:
             if not dot:
                 return exact_json.dumps(value).encode()
         return exact_json.dumps(value[name]).encode()
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         return None
 
 
@@ -66,7 +66,7 @@ def input_members(data: bytes) -> bytes:
     """Return the members of a JSON object that give a workflow's input to its exit handlers."""
     try:
         json.loads(data.decode() or "null", parse_constant=_refuse_constant)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return b'"input_base64":"%b","input":null' % base64.b64encode(data)
     return b'"input":%b' % (data or b"null")
 

@@ -94,7 +94,7 @@ def _expansion(text: str) -> float:
     repeated: once more than the minimum count."""
     try:
         patterns = [pattern for _, pattern in _patterns(_parsed(text))]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 0  # nothing will be compiled
     size = 0.0
     for pattern in patterns:
@@ -114,7 +114,7 @@ def _pattern_problems(texts: tuple[str, ...]) -> _Found:
     for index, text in enumerate(texts):
         try:
             patterns = [*_patterns(_parsed(text))]
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue  # `_structure_problems` reports it
         wrong = [
             (index, why, path, False) for path, one in patterns if (why := _wrong_pattern(one))
@@ -141,7 +141,7 @@ def _problems_in(schema: Any) -> list[Problem]:
         return [Problem(f"a JSON Schema must be a mapping, true or false, not {shown(schema)}")]
     try:
         kind = validator_for(schema, DRAFT)
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return [Problem("$schema must be the URL of a JSON Schema draft", ("$schema",))]
     errors = [*islice(kind(kind.META_SCHEMA).iter_errors(schema), _MAX_ERRORS)]
     found = [
@@ -193,7 +193,7 @@ def _dangling(schema: Any) -> list[Problem]:
         return []
     try:
         missing = [*islice(_missing_targets(schema), _MAX_ERRORS)]
-    except (AttributeError, TypeError, ValueError):  # what the library cannot walk through
+    except AttributeError, TypeError, ValueError:  # what the library cannot walk through
         return [Problem("the references in this schema cannot be resolved: simplify it")]
     return [Problem(f"this schema has no {shown(one)}: add it to $defs") for one in missing]
 
@@ -214,7 +214,7 @@ def _missing_targets(schema: Any) -> Iterator[str]:
 def _finds(resolver: Any, reference: str) -> bool:
     try:
         return isinstance(resolver.lookup(reference).contents, dict | bool)
-    except (Unresolvable, TypeError, ValueError):  # the last two for a way through a text or number
+    except Unresolvable, TypeError, ValueError:  # the last two for a way through a text or number
         return False
 
 

@@ -68,7 +68,7 @@ async def model_proxy(
             )
         try:
             body = await request.json()
-        except (ValueError, ClientDisconnect):
+        except ValueError, ClientDisconnect:
             return await _error(400, "the body is not JSON")(scope, receive, send)
         forwarding = tasks.create_task(_forward(request, body, send, report), context=step.copy())
         try:
@@ -89,13 +89,13 @@ async def _forward(
         reply = await client.post(
             path, body=body, options={"headers": features}, cast_to=httpx2.Response, stream=True
         )
-    except (anthropic.AuthenticationError, openai.AuthenticationError):
+    except anthropic.AuthenticationError, openai.AuthenticationError:
         # Such a reply may quote the key, so the agent must not see it.
         message = f"{client.base_url} has rejected the worker's API key: set a valid one"
         raise PermanentError(message) from None
     except (anthropic.APIStatusError, openai.APIStatusError) as error:
         reply = error.response  # the agent knows what to do, such as to wait or to compact
-    except (anthropic.APIConnectionError, openai.APIConnectionError):
+    except anthropic.APIConnectionError, openai.APIConnectionError:
         report(message := f"cannot connect to {client.base_url}")
         await _error(502, message)(request.scope, request.receive, send)
         return

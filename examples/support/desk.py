@@ -162,7 +162,7 @@ async def refund(ctx: Context, chat: Chat, case: Case) -> str | None:
     if shop.price_of(offer.order) > APPROVAL_LIMIT:
         try:
             offer = await ctx.approve("refund", offer, roles=["manager"], timeout_ms=days(2))
-        except (ApprovalRejectedError, WaitTimeoutError):
+        except ApprovalRejectedError, WaitTimeoutError:
             return None
 
     dollars = shop.price_of(offer.order)

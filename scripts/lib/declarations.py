@@ -119,6 +119,6 @@ def _parameters(arguments: ast.arguments) -> Iterator[str]:
         yield f"*{ast.unparse(arguments.vararg)}"
     elif arguments.kwonlyargs:
         yield "*"
-    yield from map(shown, arguments.kwonlyargs, arguments.kw_defaults)
+    yield from map(shown, arguments.kwonlyargs, arguments.kw_defaults, strict=False)
     if arguments.kwarg:
         yield f"**{ast.unparse(arguments.kwarg)}"

@@ -60,7 +60,7 @@ class Run:
     order: Order
     minute: int = 0
     root: str = ""  # the ID of the task or workflow that the user holds
-    source: "Run | None" = None  # of a fork
+    source: Run | None = None  # of a fork
     tasks: dict[str, Task] = field(default_factory=dict)
     answer: Answer | None = None
     cancelled_at: int = 0
@@ -80,7 +80,7 @@ class Run:
         return [t for t in self.work if t.state is TaskState.COMPLETED and not t.cached_from]
 
     @property
-    def lineage(self) -> list["Run"]:
+    def lineage(self) -> list[Run]:
         return [self, *(self.source.lineage if self.source else ())]
 
 

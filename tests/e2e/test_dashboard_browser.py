@@ -264,7 +264,7 @@ async def proxy(upstream: str, prefix: str, strays: list[str]) -> AsyncIterator[
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             head = (await reader.readuntil(b"\r\n\r\n")).decode()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
             return
         method, path, rest = head.split(" ", 2)

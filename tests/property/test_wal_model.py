@@ -33,7 +33,7 @@ class JournalHistory(RuleBasedStateMachine):
         except DiskFullError:
             assert self.disk.free_bytes is not None
             self.disk.free_bytes = None
-        except (SimulatedCrash, SyncFailedError):
+        except SimulatedCrash, SyncFailedError:
             self.disk.fault = None
             self.disk.crash(self.rng)
             self.checked.restart()

@@ -144,5 +144,5 @@ def same(one, other):
     if isinstance(one, set):
         return len(one) == len(other) and all(any(same(a, b) for b in other) for a in one)
     if isinstance(one, list | tuple):
-        return len(one) == len(other) and all(map(same, one, other))
+        return len(one) == len(other) and all(map(same, one, other, strict=False))
     return one == other

@@ -103,7 +103,7 @@ class Desk:
         async def reply(ctx, turn):
             try:
                 await (run(ctx, turn, answer) if run else answer(ctx, turn))
-            except (BlockedError, agents.AgentsException):
+            except BlockedError, agents.AgentsException:
                 if not catches:
                     raise
                 return REFUSAL

@@ -138,7 +138,7 @@ class Trial:
         # A crash loses what was charged after the last write to the journal. A worker that has
         # left cannot report for steps that outlive it, as they do only in a cluster in memory.
         is_exact = not self.crashed and not (self.drained and world.charged_late)
-        if any(map(operator.ne if is_exact else operator.gt, counted, charged)):
+        if any(map(operator.ne if is_exact else operator.gt, counted, charged, strict=False)):
             problems.append(f"charged {charged} outside and inside steps, but counted {counted}")
         assert not problems, f"{problems[0]}\n{self._about}"
 

@@ -109,7 +109,7 @@ class RealCluster:
             try:
                 leader = await self.leader()
                 return await asyncio.wait_for(leader.propose(data), 2.0)
-            except (ReplicationError, TimeoutError):
+            except ReplicationError, TimeoutError:
                 if asyncio.get_running_loop().time() > deadline:
                     raise
                 await asyncio.sleep(0.01)

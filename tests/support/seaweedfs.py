@@ -66,6 +66,6 @@ def seaweedfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 def _creates_bucket(client: Any) -> bool:
     try:
         client.create_bucket(Bucket="backups")
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True

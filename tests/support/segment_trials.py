@@ -57,7 +57,7 @@ class Trial:
             except DiskFullError:
                 self.disk.free_bytes = None
                 self._check(self.store)
-            except (SimulatedCrash, SyncFailedError):
+            except SimulatedCrash, SyncFailedError:
                 has_struck = True
                 self._recover(fault)
             self.disk.free_bytes = None

@@ -177,7 +177,7 @@ def _is_read_of_global(node: ast.Name, function: Function) -> bool:
 
 def _is_unrecorded_timeout(called: object, call: ast.Call, function: Function) -> bool:
     """Return whether a call puts a timeout on `event.wait()` or `queue.get()`."""
-    inside: list[ast.AST] = [*call.args[:1]] if called is asyncio.wait_for else []  # noqa: TID251
+    inside: list[ast.AST] = [*call.args[:1]] if called is asyncio.wait_for else []
     if called is asyncio.timeout and isinstance(item := function.parents[call], ast.withitem):
         block = ast.walk(function.parents[item])
         inside = [one.value for one in block if isinstance(one, ast.Await)]

@@ -417,7 +417,7 @@ class DurableCall:
                     value = await self._invoke(tries)
                     if not tries.is_postponed:
                         return value
-                except (asyncio.CancelledError, GeneratorExit, TaskSuspended):
+                except asyncio.CancelledError, GeneratorExit, TaskSuspended:
                     raise
                 except BaseException as error:
                     if tries.may_follow(error):

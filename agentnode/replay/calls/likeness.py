@@ -58,7 +58,7 @@ def likenesses(values: Iterable[object], shared: Container[int]) -> list[Likenes
 
 def all_match(earlier: list[Likeness], new: list[Likeness]) -> bool:
     """Return whether two lists match item by item."""
-    return len(earlier) == len(new) and all(map(Likeness.matches, earlier, new))
+    return len(earlier) == len(new) and all(map(Likeness.matches, earlier, new, strict=False))
 
 
 def _parts_of(value: Any) -> list[object]:

@@ -440,7 +440,7 @@ class Locks:
             return  # the worker has abandoned the attempt
         try:
             await run.journal.in_order(request)
-        except (TaskCancelledError, PermanentError):
+        except TaskCancelledError, PermanentError:
             pass  # the next holder releases it; a full journal refuses only a block without a lock
         except CoordError as error:
             run.mistakes.append(error)

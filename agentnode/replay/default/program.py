@@ -118,7 +118,7 @@ def _functions_in(text: str) -> list[Code]:
     """Return all functions of a file, as this version of Python compiles them."""
     try:
         found = [compile(text.encode("latin-1", "replace"), "", "exec", dont_inherit=True)]
-    except (SyntaxError, ValueError):  # a notebook's cell need not be a valid module
+    except SyntaxError, ValueError:  # a notebook's cell need not be a valid module
         return []
     for code in found:
         found += [one for one in code.co_consts if type(one) is CodeType]
@@ -247,7 +247,7 @@ class Reach:
                 self._todo += kind, wrapped
                 if self._is_application_class(kind):
                     self._offer(members)
-        except (AttributeError, KeyError, RuntimeError, TypeError):
+        except AttributeError, KeyError, RuntimeError, TypeError:
             return  # it has no attributes, or another thread is changing it
 
     def _is_application_class(self, kind: type) -> bool:
@@ -270,7 +270,7 @@ def _used_definitions(
     """Return the normalized text of the definitions in a file that these names lead to."""
     try:
         statements = list(_definitions(_parsed(text).body, handler_line))
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return [text]
     defining: dict[str, list[ast.stmt]] = defaultdict(list)
     for name, statement in statements:

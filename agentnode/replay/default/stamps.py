@@ -72,7 +72,7 @@ def _functions_in(text: str) -> _Functions:
     functions: _Functions = defaultdict(str)
     try:
         syntax(parse(text), functions)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return {}
     return functions
 

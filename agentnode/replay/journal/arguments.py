@@ -45,7 +45,7 @@ def plain_text(value: Any) -> str:
     """Return a text that depends on the plain data in a value. It is "null" if there is none."""
     try:
         return _ENCODER.encode(value)
-    except (TypeError, ValueError, RuntimeError):  # keys that JSON lacks, or a cycle
+    except TypeError, ValueError, RuntimeError:  # keys that JSON lacks, or a cycle
         return plain_text(list(value.items())) if _has_flat_keys(value) else "null"
 
 

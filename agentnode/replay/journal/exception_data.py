@@ -132,7 +132,7 @@ def _bounded(value: object) -> list[Any] | None:
     try:
         found = as_data(value)
         return [found] if len(json.dumps(found)) <= _MAX_BYTES else None
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         return None
 
 

@@ -113,7 +113,7 @@ def _validation_error(title: str, problems: list[dict[str, Any]]) -> BaseExcepti
         try:
             alone = pydantic.ValidationError.from_exception_data(title, [detail])  # type: ignore[list-item]
             is_built_in = alone.errors()[0]["msg"] == one["msg"]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             is_built_in = False
         if not is_built_in:
             detail["type"] = pydantic_core.PydanticCustomError(one["type"], one["msg"])

@@ -163,8 +163,11 @@ def _differ(now: Any, old: Any) -> bool:
         return True
     if isinstance(now, set):
         return bool(now != old)
-    is_same = all(map(is_, now, old))
-    return not (is_same and (isinstance(now, list) or all(map(is_, now.values(), old.values()))))
+    is_same = all(map(is_, now, old, strict=False))
+    return not (
+        is_same
+        and (isinstance(now, list) or all(map(is_, now.values(), old.values(), strict=False)))
+    )
 
 
 def _children(value: Any) -> Iterable[tuple[object, object]]:
@@ -211,7 +214,7 @@ def _is_equal(one: object, other: object) -> bool:
     """An equal value stays in place, because the handler may have other references to it."""
     try:
         return type(one) is type(other) and bool(one == other)
-    except (TypeError, ValueError):  # as for arrays
+    except TypeError, ValueError:  # as for arrays
         return False
 
 
@@ -221,7 +224,7 @@ def _change(now: Any, old: Any, known: dict[int, str]) -> tuple[Any, list[Any]]:
     if isinstance(now, set):
         return len(old - now), [_stored(one, known, {}) for one in (*old - now, *now - old)]
     if isinstance(now, list):
-        kept = len(list(takewhile(bool, map(is_, now, old))))
+        kept = len(list(takewhile(bool, map(is_, now, old, strict=False))))
         places = {id(one): at for at, one in enumerate(old[kept:], kept)}
         return kept, [_stored(one, known, places) for one in now[kept:]]
     items: list[list[Any]] = [[key] for key in old if key not in now]

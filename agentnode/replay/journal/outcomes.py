@@ -126,7 +126,7 @@ def _first_change(value: Any, seen: Any) -> str | None:
 def _is_equal(one: object, other: object) -> bool:
     try:
         return bool(one == other)
-    except (TypeError, ValueError):  # as for arrays
+    except TypeError, ValueError:  # as for arrays
         return False
 
 

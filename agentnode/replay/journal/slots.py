@@ -92,7 +92,7 @@ def address_in(key: str) -> tuple[Address, Note] | None:
         label = shown.removesuffix(f" ({note})") if note else shown
         identity = label if counts[-1] == 1 else label.removesuffix(f"#{counts[-1]}")
         return Address(Kind(kind), named == "1", identity, counts, Hints(*hints)), note
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
 
 

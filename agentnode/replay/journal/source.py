@@ -25,7 +25,7 @@ def source_mark(function: Callable[..., Any], version: str) -> Source:
         path = inspect.getfile(inspect.unwrap(function))
         is_cell = function.__module__ == "__main__" and not Path(path).exists()
         text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
-    except (OSError, TypeError, ValueError):
+    except OSError, TypeError, ValueError:
         text = ""
     source = Source(digest(f"{version}\n{text}"))
     source.parts = function, version, text

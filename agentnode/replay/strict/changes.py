@@ -94,7 +94,7 @@ class Watch:
     def look(self, *, is_own: bool) -> None:
         """Note the changes since the last look. Without any, this compares references only."""
         now, old = gc.get_referents(*self._holders), self._contents
-        is_same = len(now) == len(old) and all(map(is_, now, old))
+        is_same = len(now) == len(old) and all(map(is_, now, old, strict=False))
         if self._has_ended or (is_same and _hidden_in(self._containers) == self._hidden):
             return
         try:

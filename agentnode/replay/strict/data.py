@@ -161,7 +161,7 @@ def image_of(value: object) -> bytes | None:
     None if the value holds anything else, even a tuple or a subclass."""
     try:
         image: bytes = _packers.pack(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None
     return image
 

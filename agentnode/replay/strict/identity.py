@@ -143,7 +143,7 @@ class Identities:
             if factory() == value or isinstance(value, pydantic.BaseModel):  # it has its own fields
                 return
             text = json.dumps(pydantic_core.to_jsonable_python(value)).encode()
-        except (TypeError, ValueError):  # the factory needs the other fields, or this is no data
+        except TypeError, ValueError:  # the factory needs the other fields, or this is no data
             return
         if not any(text in one for one in self._history.generated.values()):
             raise UnusableError(

@@ -63,7 +63,7 @@ class AroundAttempt:
         try:
             concluding = self._run.conclude(outcome)
             outcome = await concluding if self._on_loop is None else self._on_loop(concluding)
-        except (asyncio.CancelledError, TaskCancelledError):
+        except asyncio.CancelledError, TaskCancelledError:
             outcome = _instead_of(outcome, Stopped())
         error, self._run.is_in_handler = self._error_of(outcome), False
         try:

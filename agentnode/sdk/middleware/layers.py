@@ -44,7 +44,7 @@ def set_since(before: Context) -> Variables:
 class PlainLayer:
     """A generator, which runs in the operation's thread and context. The methods never wait."""
 
-    def __init__(self, generator: Generator[None, None, None]) -> None:
+    def __init__(self, generator: Generator[None]) -> None:
         self._generator = generator
 
     async def enter(self) -> bool:
@@ -72,7 +72,7 @@ class AsyncLayer:
     and so that cancelling the handler does not interrupt its cleanup. The context variables that it
     sets are copied to the operation."""
 
-    def __init__(self, generator: AsyncGenerator[None, None], on_loop: OnLoop | None) -> None:
+    def __init__(self, generator: AsyncGenerator[None], on_loop: OnLoop | None) -> None:
         self._generator, self._on_loop = generator, on_loop
         self._copied = ExitStack()
         self._error: BaseException | None = None

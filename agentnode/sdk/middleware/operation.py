@@ -55,7 +55,7 @@ def checked_middleware(given: Iterable[Middleware]) -> tuple[Middleware, ...]:
 def _is_middleware(function: Middleware) -> bool:
     try:
         signature_of(function).bind(None)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return any(
         inspect.isgeneratorfunction(one) or inspect.isasyncgenfunction(one)

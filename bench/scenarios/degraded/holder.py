@@ -56,6 +56,6 @@ def _renew(client: Client, task: ClaimedTask, finished: Event) -> None:
 def _is_rejected(call: Callable[[], object]) -> bool:
     try:
         call()
-    except (SessionExpiredError, StaleFencingTokenError):
+    except SessionExpiredError, StaleFencingTokenError:
         return True
     return False

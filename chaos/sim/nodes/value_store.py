@@ -169,7 +169,7 @@ class StoreJobs(Generic[StoreT]):
         result: Any
         try:
             result = job(self._store)
-        except (SimulatedCrash, FatalReplicaError):
+        except SimulatedCrash, FatalReplicaError:
             raise
         except Exception as error:
             result = error

@@ -107,7 +107,7 @@ def _chunks(state: State, name: str, task_id: str = "") -> list[Value]:
 
 
 def _same(found: list[Value], wanted: Chunks) -> bool:
-    return len(found) == len(wanted) and all(map(same_content, found, wanted))
+    return len(found) == len(wanted) and all(map(same_content, found, wanted, strict=False))
 
 
 def _as_list(items: Chunks) -> bytes:

@@ -168,7 +168,7 @@ def _exported(path: Path) -> Iterator[tuple[bytes | None, AuditRecord]]:
             fields["hash"] = bytes.fromhex(fields["hash"])
             record = AuditRecord(**fields | {"number": operator.index(fields["number"])})
             yield previous_hash and bytes.fromhex(previous_hash), record
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, RecursionError:
             raise CommandError(
                 f"line {number} of {path} is not a record written by `coord audit export`", USAGE
             ) from None

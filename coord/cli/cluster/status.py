@@ -51,7 +51,7 @@ async def _fetch_holdings(cli: Remote) -> list[Holding] | None:
             cli.client(usual_timeout_ms=PATIENCE_MS) as client,
         ):
             return await list_holdings(client)
-    except (PermissionDeniedError, UnauthenticatedError):
+    except PermissionDeniedError, UnauthenticatedError:
         return None
     except (CoordError, TimeoutError) as error:
         note(f"warning: could not list claims and detached locks: {str(error) or 'timed out'}")

@@ -116,7 +116,7 @@ class BulkSubmit:
                 if batch.lines and not reader.is_ready:
                     yield batch
                     batch = Batch()
-        except (BadLineError, LineTooLongError):
+        except BadLineError, LineTooLongError:
             if batch.lines:
                 yield batch
             raise

@@ -300,7 +300,7 @@ def _describe(budget: LimitBudget | None, by: str) -> str:
 async def _existing(client: Client, name: str) -> LimitInfo | None:
     try:
         return await client.limits.get(name)
-    except (NotFoundError, PermissionDeniedError):
+    except NotFoundError, PermissionDeniedError:
         return None
 
 

@@ -26,7 +26,7 @@ async def read_run(client: Client, kind: str, run_id: str) -> AnyRun | None:
         if kind == "task":
             return await client.tasks.get(run_id, omit_payload=True, omit_large=True)
         return await client.workflows.get(run_id, omit_large=True)
-    except (NotFoundError, PermissionDeniedError):
+    except NotFoundError, PermissionDeniedError:
         return None
 
 

@@ -85,7 +85,7 @@ class Survey:
         """Return the response, or None if the call fails."""
         try:
             return await self._call(address, method)
-        except (PermissionDeniedError, UnauthenticatedError):
+        except PermissionDeniedError, UnauthenticatedError:
             self._denied.add(address)
         except CoordError:
             if address not in self._nodes:

@@ -31,7 +31,7 @@ async def with_stall(client: Client, task_id: str, why: TaskExplanation) -> Task
             return why
         [entry] = await client.journal.read(task_id, after=last[0].number - 1, limit=1)
         _, _, reason = json.loads(entry.outcome)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return why
     except CoordError as error:
         if error.retryable:

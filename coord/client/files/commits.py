@@ -74,7 +74,7 @@ def commits_in(entries: Iterable[JournalEntry]) -> list[Commit]:
             fields = json.loads(entry.outcome)
             fields["members"] = [Member(**one) for one in fields["members"]]
             found.append(Commit(**fields, fencing_token=entry.fencing_token, number=entry.number))
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             raise damaged(f"journal entry {entry.number} does not describe them") from None
     return found
 

@@ -163,7 +163,7 @@ class Tally:
 
 
 def _plus(cost: Cost, sums: tuple[int, ...]) -> Cost:
-    return Cost._make(map(add, cost, sums))
+    return Cost._make(map(add, cost, sums, strict=False))
 
 
 def _rank(group: tuple[str, Cost]) -> tuple[int, int, str]:

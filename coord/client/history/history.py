@@ -126,7 +126,7 @@ class History:
                 raise
             try:
                 return details_from(await self._pages(as_workflow, stale, timeout_ms))
-            except (NotFoundError, PermissionDeniedError):
+            except NotFoundError, PermissionDeniedError:
                 raise no_task from None
 
     async def attempts(

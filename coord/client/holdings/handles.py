@@ -114,7 +114,7 @@ class Handles:
                 found = (
                     await self._claim_in(root, queue, wait) if is_new or root.tasks_held else None
                 )
-            except (SessionExpiredError, LostError):
+            except SessionExpiredError, LostError:
                 continue
             except DefiniteError:
                 if is_new:

@@ -123,7 +123,7 @@ async def acquire(
             continue
         except SessionExpiredError:
             pass
-        except (DefiniteError, asyncio.CancelledError):
+        except DefiniteError, asyncio.CancelledError:
             if is_new:
                 await asyncio.shield(sessions.close(session.session_id))
             raise

@@ -73,7 +73,7 @@ class _Renewals:
                 sent_at_s = clock.now_s()
                 if await self._renew() and not self.lost.is_set():
                     self._until_s = sent_at_s + ttl_s
-        except (NotFoundError, ClientClosedError, TimeoutError):
+        except NotFoundError, ClientClosedError, TimeoutError:
             return
         finally:
             self.lost.set()
@@ -84,7 +84,7 @@ class _Renewals:
         try:
             async with asyncio.timeout(self._until_s - clock.now_s()):
                 await self._leases.keep_alive(self._lease.id)
-        except (NotFoundError, ClientClosedError):
+        except NotFoundError, ClientClosedError:
             raise
         except CoordError:
             return False

@@ -210,7 +210,7 @@ class _Link:
             await self._rpc.wait_for_connection()
             while True:
                 await self._rpc.write(await self._requests.get())
-        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
             return  # the reader of the stream learns why it has ended
 
 

@@ -120,7 +120,7 @@ def _outcome(entry: JournalEntry) -> Case:
     if _is_failure(entry):
         try:
             return {"error": summary_of(json.loads(entry.outcome))}
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             return {"error": entry.hint.partition(";")[0]}
     if entry.hint.startswith(OBSERVED_HINT) and entry.outcome.startswith(b'{"error":'):
         return _value("error", entry.outcome.partition(b":")[2][:-1])

@@ -129,7 +129,7 @@ class StepInputs:
             value = json.loads(text, parse_constant=str)
         except KeyError:
             return StepInput(None, "it builds on an input that is missing")
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return StepInput(None, _DAMAGED)
         return StepInput(value) if isinstance(value, dict) else StepInput(None, _DAMAGED)
 
@@ -141,7 +141,7 @@ class StepInputs:
             if left > 0 and key not in used:
                 try:
                     found = self._expand(stored)
-                except (KeyError, ValueError):
+                except KeyError, ValueError:
                     return
                 left -= found.chain_bytes
                 yield found

@@ -82,7 +82,7 @@ async def read_recording(client: Client, task_id: str, turns_back: int = 0) -> R
         return found
     try:
         payload = (await _from_history(client, task_id)).claim.payload
-    except (NotFoundError, RecordingError):
+    except NotFoundError, RecordingError:
         raise RecordingError(
             "the run history lacks its input, which therefore needs the right to work on its queue"
         ) from None

@@ -45,5 +45,5 @@ def failed_try(entry: JournalEntry) -> FailedTry | None:
     try:
         content = json.loads(entry.outcome)
         return FailedTry(found.step, found.number, str(content["error"]), int(content["after_ms"]))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return None

@@ -74,5 +74,5 @@ def due_time_in(labels: Mapping[str, str]) -> datetime | None:
     """Return the due time in the labels of a task, or None if no schedule started it."""
     try:
         return _EPOCH + int(labels[DUE_LABEL]) * _MILLISECOND
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         return None

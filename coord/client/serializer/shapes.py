@@ -148,7 +148,7 @@ class Items(Shape):
         for one in sent:
             try:
                 other = equals[one]
-            except (KeyError, TypeError):
+            except KeyError, TypeError:
                 if not self._rest.holds(one) and not isinstance(one, SECRETS):
                     continue
                 _check_any([(self._rest, other) for other in got], one, mode)
@@ -328,7 +328,7 @@ def _is_same_json(one: Any, other: Any) -> bool:
         has_same_keys = one.keys() == other.keys() and {*map(type, chain(one, other))} <= {str}
         return has_same_keys and all(_is_same_json(one[key], other[key]) for key in one)
     if kind is list:
-        return len(one) == len(other) and all(map(_is_same_json, one, other))
+        return len(one) == len(other) and all(map(_is_same_json, one, other, strict=False))
     return kind in (str, int, float, bool, type(None)) and bool(one == other)
 
 

@@ -201,11 +201,11 @@ class ValueType:
                 _fill_iterables(value)
         try:
             return self._verified(value, to_json(value), _FIRST)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             pass
         try:
             return self._rewritten(value)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             if not self._compiled.has_marked_forms:
                 raise
         return self._exact(value, self._compiled.marked_shape)
@@ -240,7 +240,7 @@ class ValueType:
         compiled = self._compiled
         try:
             return self._exact(value, compiled.shape)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             with suppress(ValueError, TypeError):
                 data = compiled.adapter.dump_json(
                     value, by_alias=True, round_trip=True, warnings=False

@@ -115,7 +115,7 @@ class BlockingLoop:
         else:
             self.run(manager.__aexit__(None, None, None))
 
-    def iterate(self, items: AsyncGenerator[T, None]) -> Iterator[T]:
+    def iterate(self, items: AsyncGenerator[T]) -> Iterator[T]:
         """What an async generator yields, which ends with the iteration."""
         try:
             while True:
@@ -163,11 +163,11 @@ def _give_up(grants: list[Acquired]) -> None:
             grant.lost.set()
 
 
-async def _next_of(items: AsyncGenerator[T, None]) -> T:
+async def _next_of(items: AsyncGenerator[T]) -> T:
     return await anext(items)
 
 
-async def _end(items: AsyncGenerator[T, None]) -> None:
+async def _end(items: AsyncGenerator[T]) -> None:
     await items.aclose()
 
 

@@ -193,5 +193,5 @@ class _Link:
                 request, self._request = self._request, pb.FollowRequest()
                 await self._rpc.write(request.SerializeToString())
             self._writer = None
-        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
             return  # the reader of the stream learns why it has ended

@@ -151,6 +151,6 @@ class LatestTasks:
         """Return the ID of the task that runs in this one's place, or "" if none is visible."""
         try:
             found = await self.get(task_id)
-        except (NotFoundError, PermissionDeniedError):
+        except NotFoundError, PermissionDeniedError:
             return ""
         return "" if found.task_id == task_id else found.task_id

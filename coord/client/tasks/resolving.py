@@ -91,7 +91,7 @@ async def _read_change(
     found = await journal.read(task_id, after=number - 1, limit=1, timeout_ms=timeout_ms)
     try:
         return change_in(task_id, number, found[0].outcome, entries)
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         raise _unresolvable(task_id, "no_note") from None
 
 

@@ -102,7 +102,7 @@ def _type_from(info: pb.TaskTypeInfo) -> TaskType:
 def _schema(text: str) -> Mapping[str, Any] | None:
     try:
         schema = json.loads(text, parse_constant=str)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return schema if isinstance(schema, dict) else None
 

@@ -118,7 +118,7 @@ class WorkStream:
                 self._writer = None
             else:
                 await self._rpc.done_writing()
-        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
             return  # the reader learns why the stream has ended
 
     def _next_message(self) -> pb.WorkerMessage | None:

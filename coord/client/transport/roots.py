@@ -66,7 +66,7 @@ async def greet(address: str, timeout_s: float, *, direct: bool = False) -> Gree
             writer = await _connect(address, proxy, context)
     except ssl.SSLError as error:
         return Greeting(_refused(error))
-    except (OSError, OverflowError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+    except OSError, OverflowError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
         return Greeting(Speaks.NOTHING)
     shown: bytes | None = writer.get_extra_info("ssl_object").getpeercert(True)
     writer.transport.abort()

@@ -134,7 +134,7 @@ class SharedWaits:
                 accept_pointers=True,
             )
             reply = await self._polls.poll(WAIT_TASK, request, end, options.timeout_ms)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return  # an ID is not valid text
         except CoordError as error:
             for one in waits:

@@ -118,7 +118,7 @@ class CallStream:
                 self._writer = None
             else:
                 await stream.done_writing()
-        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
+        except grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError:
             return  # the reader learns why the stream has ended
         except asyncio.CancelledError:
             return  # see `_read`

@@ -39,7 +39,7 @@ def status_of(pid: int, *, or_ps: bool = False) -> Status | None:
         # A process whose first thread has exited looks like a zombie while its other threads run.
         state = b"R" if fields[0] == b"Z" and int(fields[17]) > 1 else fields[0]
         return Status(state, int(fields[1]), int(fields[2]), int(fields[3]), int(fields[19]))
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return None
 
 
@@ -51,7 +51,7 @@ def running_processes(*, or_ps: bool = False) -> dict[int, Status]:
     elif or_ps:
         try:
             found.update(_from_ps("-A"))
-        except (PermissionError, FileNotFoundError):  # sandboxes on macOS forbid setuid programs
+        except PermissionError, FileNotFoundError:  # sandboxes on macOS forbid setuid programs
             return {}
     return {pid: one for pid, one in found.items() if one and one.state not in {b"Z", b"X"}}
 

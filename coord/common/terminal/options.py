@@ -68,7 +68,7 @@ def _within(
     def read(value: Any) -> Any:
         try:
             number = kind(value)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             number = None
         if number is None or not math.isfinite(number) or not low <= number <= (high or number):
             raise typer.BadParameter(f"must be {what} {bounds}, not {value!r}")

@@ -58,7 +58,7 @@ class ShardedDict(Generic[K, V]):
         # With equal shards, the loop over the keys runs in C.
         is_alike = self._split == other._split
         others: Sequence[Any] = other._shards if is_alike else [other] * len(self._shards)
-        lacking = map(filterfalse, [one.__contains__ for one in others], self._shards)
+        lacking = map(filterfalse, [one.__contains__ for one in others], self._shards, strict=False)
         keys: Iterable[Any] = chain.from_iterable(lacking)
         return sorted(keys)
 

@@ -63,7 +63,7 @@ def analyse_source(module: str, source: bytes) -> Figures:
         with _PARSING:
             tree = ast.parse(source)
         figures["code_lines"], figures["comment_lines"] = count_lines(source)
-    except (SyntaxError, ValueError, tokenize.TokenError):
+    except SyntaxError, ValueError, tokenize.TokenError:
         figures["parsed"] = False
         return figures
     _count_definitions(tree, module, figures)

@@ -58,7 +58,7 @@ async def action_of(client: Client, task_id: str) -> str:
             if run.children > len(children) or not all(map(TASK_ID.fullmatch, children)):
                 return "submitted a task or ran a workflow"
             left += children
-    except (NotFoundError, PermissionDeniedError):
+    except NotFoundError, PermissionDeniedError:
         return _UNKNOWN
     return found
 

@@ -39,7 +39,7 @@ async def read_message(client: Client, topic: str, offset: int, key: str) -> Top
     """Return the message at an offset, if it has this key."""
     try:
         page = await client.topics.read(topic, offset, limit=1)
-    except (NotFoundError, OffsetError):
+    except NotFoundError, OffsetError:
         return None
     return next((one for one in page.messages if (one.offset, one.key) == (offset, key)), None)
 

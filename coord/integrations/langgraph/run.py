@@ -176,7 +176,7 @@ def _copied(value: Any, *, ids: bool = True) -> Any:
     copies: dict[int, Any] = {}
     try:
         value = copy.deepcopy(value, copies)
-    except (TypeError, copy.Error):  # a channel without checkpoints may hold a client
+    except TypeError, copy.Error:  # a channel without checkpoints may hold a client
         return value
     for one in () if ids else copies.values():
         if isinstance(one, BaseMessage) and "id" not in one.model_fields_set:

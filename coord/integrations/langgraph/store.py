@@ -194,7 +194,7 @@ def _dot(query: Sequence[float], vector: Sequence[float]) -> float:
             f"the query has {len(query)} dimensions, but an item has {len(vector)}:"
             " put the items again after changing the embedding model"
         )
-    return sum(map(operator.mul, query, vector))
+    return sum(map(operator.mul, query, vector, strict=False))
 
 
 def _meets(namespace: tuple[str, ...], condition: Any) -> bool:
@@ -211,7 +211,7 @@ def _meets(namespace: tuple[str, ...], condition: Any) -> bool:
 def _matches(value: Any, wanted: Any) -> bool:
     if isinstance(wanted, list | tuple):
         is_alike = isinstance(value, list) and len(value) == len(wanted)
-        return is_alike and all(map(_matches, value, wanted))
+        return is_alike and all(map(_matches, value, wanted, strict=False))
     if not isinstance(wanted, dict):
         return value == wanted
     if any(name.startswith("$") for name in wanted):

@@ -398,7 +398,7 @@ class _Tools:
     async def _awaited_by(self, task_id: str) -> list[str]:
         try:
             task = await self._client.tasks._latest.get(task_id)
-        except (NotFoundError, PermissionDeniedError):  # a caller may signal but not read
+        except NotFoundError, PermissionDeniedError:  # a caller may signal but not read
             return []
         return list(task.waits_for)
 
@@ -466,7 +466,7 @@ def shown_value(name: str, data: bytes) -> Json:
         value = json.loads(text)
         json.dumps(value, allow_nan=False, ensure_ascii=False).encode()  # what MCP can carry
         is_exact = json.loads(text, parse_float=float_if_exact) == value
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {f"{name}_text": text} | guess
     return {name: value} | ({} if is_exact else {f"{name}_text": text}) | guess
 

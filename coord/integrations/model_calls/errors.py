@@ -258,5 +258,5 @@ def _until(date: str) -> float:
     try:
         parts = email.utils.parsedate_tz(date)
         return math.nan if parts is None else (email.utils.mktime_tz(parts) - time.time()) * 1000
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return math.nan

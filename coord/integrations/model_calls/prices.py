@@ -120,7 +120,7 @@ def list_price(
     seller = provider or ("litellm" if "/" in model else None)  # it reads "PROVIDER/MODEL"
     try:
         found = calc_price(Usage(**counts), model, provider_id=seller, price_context=tier)
-    except (LookupError, ValueError):  # the latter if the counts contradict each other
+    except LookupError, ValueError:  # the latter if the counts contradict each other
         return None, provider
     if tier.get("processing") == "batch":
         # Without a batch rate, the list answers with the standard one, which is usually double.

@@ -60,7 +60,7 @@ def tokens_in(reported: object) -> Tokens:
     """Return the tokens of a response or a usage, or none if they are malformed."""
     try:
         return Tokens(*totals_of(usage_in(reported)))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return Tokens(0, 0)
 
 

@@ -134,7 +134,7 @@ class Reply:
             value = _fields_at_edges(data) if self._is_cut else json.loads(data)
             self.has_finish_reason |= self._is_cut  # only a stream's last event is large with usage
             return self._note(value)
-        except (ValueError, TypeError, AttributeError, RecursionError):
+        except ValueError, TypeError, AttributeError, RecursionError:
             return False  # the client reports a malformed body
 
     def _note(self, event: dict[str, Any]) -> bool:

@@ -119,5 +119,5 @@ async def _rejection(run: Run, signal: str, timeout_ms: int | timedelta | None) 
 def _json(data: bytes) -> object:
     try:
         return json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

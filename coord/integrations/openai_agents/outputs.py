@@ -49,6 +49,6 @@ def _plain(output: Any, *, has_schema: bool) -> Any:
         return pydantic_core.to_jsonable_python(output, by_alias=True)
     try:
         plain = json.loads(json.dumps(output, allow_nan=False))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return str(output)
     return plain if str(plain) == str(output) else str(output)

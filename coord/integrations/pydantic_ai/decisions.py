@@ -127,7 +127,7 @@ async def next_answer(steps: AgentSteps, signal: str, patience: timedelta | None
         raise ExternalEventError(f"No answer arrived within {patience}.") from None
     try:
         value = json.loads(event.value or b"null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = event.value.decode(errors="replace")
     if event.name != signal:
         raise ExternalEventError(str(value))

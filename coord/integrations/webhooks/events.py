@@ -34,7 +34,7 @@ def read_event(provider: str, headers: Mapping[str, str], body: bytes) -> tuple[
     try:
         payload = well_formed_json(_json_in(provider, headers, body))
         data = json.loads(payload.decode(), parse_float=_finite, parse_constant=_finite)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RejectedError(400, "the body is not valid JSON in UTF-8") from None
     kind = _text(data, "type")
     if provider == "standard":

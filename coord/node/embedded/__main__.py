@@ -24,7 +24,7 @@ def main() -> None:
         parent.settimeout(_ASSIGNMENT_TIMEOUT_S)
         try:
             path, (lock, listener, log), _, _ = socket.recv_fds(parent, _MAX_PATH_BYTES, 3)
-        except (TimeoutError, ValueError):  # the parent did not need a node after all
+        except TimeoutError, ValueError:  # the parent did not need a node after all
             return
         with contextlib.suppress(OSError):  # the parent may have exited
             parent.shutdown(socket.SHUT_WR)  # the parent can now close its copies

@@ -241,9 +241,9 @@ def open_files(directory: Path, days: int = CERTIFICATE_DAYS) -> ClusterFiles | 
     path = directory / _RECORD
     try:
         files = ClusterFiles(directory, plan_in(read_text(path)), days)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise ProvisionError(f"{path} was not created by this version of `coord init`") from None
     return replace(files, legacy=not (directory / _AUTHORITY / _STANDARD).exists())
 

@@ -39,7 +39,7 @@ def load_state(
     check_level(reader)
     try:
         machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_refs))
-    except (BackupError, MemoryError, OSError):
+    except BackupError, MemoryError, OSError:
         raise
     except Exception as error:  # rows of any shape can have valid checksums
         raise DamagedBackupError(reader.name, f"its state cannot be loaded: {error}") from error

@@ -436,7 +436,7 @@ def _uris_in(certificate: x509.Certificate) -> list[str]:
 
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return []
     return names.get_values_for_type(x509.UniformResourceIdentifier)
 

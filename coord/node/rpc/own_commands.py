@@ -43,7 +43,7 @@ class OwnCommands:
             return await self.ask_leader(PATHS[kind], raw) is not None
         try:
             await self._proposer.submit(kind, raw, decode(kind, raw))
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             return False
         return True
 

@@ -55,7 +55,7 @@ class Evictor(Part):
             outcome = self._proposer.submit(
                 ClusterKind.EVICT_RUNS, request.SerializeToString(), command
             )
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             return  # the next entry tries again
         self._is_proposing = True
         outcome.add_done_callback(self._ended)

@@ -49,7 +49,7 @@ def nonblocking_stderr() -> TextIO:
         fd = sys.stderr.fileno()
         if stat.S_ISREG(os.fstat(fd).st_mode):
             return sys.stderr
-    except (AttributeError, OSError):  # it is closed, or in memory
+    except AttributeError, OSError:  # it is closed, or in memory
         return sys.stderr
     if fd not in _pipes:
         _pipes[fd] = LogPipe(fd, sys.stderr.encoding, _report_dropped)

@@ -48,6 +48,6 @@ class Matches:
             outcome: Outcome[Any] = self._proposer.submit(
                 TaskKind.MATCH_TASKS, raw, command, namespace=queue[0], cost_us=cost
             )
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             return None
         return outcome

@@ -144,7 +144,7 @@ class Sealer(Part):
         cost = cost_us(self._state(), command, len(raw))
         try:
             outcome = self._proposer.submit(JournalKind.SEAL_JOURNALS, raw, command, cost_us=cost)
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             self._continue(0)
         else:
             self._in_flight.append(outcome)

@@ -103,7 +103,7 @@ class ReplicaDriver:
         self._now = self._clock.now()
         try:
             return action(*arguments)
-        except (ReplicationError, ValueError):
+        except ReplicationError, ValueError:
             raise
         except Exception as error:
             self._failed(error)

@@ -127,7 +127,9 @@ class SqliteStore:
         for db in self._databases():
             wanted = [key for key in keys if found.get(key) is None]
             crcs, values = _select(db, "crc", wanted), _select(db, "value", wanted)
-            found.update(zip(wanted, map(verified, wanted, crcs, values), strict=True))
+            found.update(
+                zip(wanted, map(verified, wanted, crcs, values, strict=False), strict=True)
+            )
         return [found.get(key) for key in keys]
 
     def delete(self, keys: Sequence[bytes]) -> None:

@@ -34,7 +34,7 @@ class CleanStop:
         data = read_file(self._fs, self._path)
         try:
             return int(unseal(_MAGIC, data)["sequence"])
-        except (SealError, KeyError, TypeError, ValueError):
+        except SealError, KeyError, TypeError, ValueError:
             return 0
 
     def write(self, sequence: int) -> None:

@@ -207,7 +207,7 @@ class _OsFileLock:
     def is_in_place(self) -> bool:
         try:
             return os.path.samestat(os.stat(self._path), self._locked)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
 
     def release(self) -> None:

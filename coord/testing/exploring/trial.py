@@ -172,7 +172,7 @@ async def _run(setup: Setup, injector: Injector, watchdog: _Watchdog, trial: Tri
         __tracebackhide__ = True
         try:
             await setup.scenario(cluster)
-        except (KeyboardInterrupt, SystemExit, GeneratorExit):
+        except KeyboardInterrupt, SystemExit, GeneratorExit:
             raise
         except asyncio.CancelledError as error:  # raised as it is, it would pass for a cancellation
             failure = AssertionError("the scenario has awaited something that was cancelled")

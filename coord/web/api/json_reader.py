@@ -235,7 +235,7 @@ def _string(value: Any, path: str) -> str:
 def _decoded(text: str, path: str) -> bytes:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise _wrong(path, "must be base64") from None
 
 

@@ -42,7 +42,7 @@ def fields_of(schema_text: str, whole: str = "Answer") -> list[Field]:
     a control for the whole value."""
     try:
         root = json.loads(schema_text or "null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         root = None
     if not isinstance(root, dict):
         return [Field("field0", None, whole, "json", "Optional, as JSON.")]
@@ -97,7 +97,7 @@ def _json_of(field: Field, text: str) -> str:
         return str(Decimal(text))
     try:
         json.loads(text, parse_constant=int)  # which rejects NaN and Infinity
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadInput(f'{field.label}: enter valid JSON. Text needs "quotes".') from None
     return text
 

@@ -341,7 +341,7 @@ class _Walk:
         link = Link(f"Limit {name}", text, self._url("limit", name=name), root=True)
         try:
             limit = await self._client.limits.get(name)
-        except (NotFoundError, PermissionDeniedError):
+        except NotFoundError, PermissionDeniedError:
             return link
         if blocker.kind == "pause":
             key = (

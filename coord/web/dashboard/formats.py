@@ -127,7 +127,7 @@ def _text_of(data: bytes, most: int) -> str | None:
 def _is_json(text: str) -> bool:
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

@@ -23,7 +23,7 @@ async def optional(read: Awaitable[T]) -> T | None:
     to provide it. The page then omits that part."""
     try:
         return await read
-    except (NotFoundError, PermissionDeniedError, SessionExpiredError, UnimplementedError):
+    except NotFoundError, PermissionDeniedError, SessionExpiredError, UnimplementedError:
         return None
 
 

@@ -102,7 +102,7 @@ def _attribute(text: str) -> FactValue:
     """Read integers and booleans as the CLI does. Text in double quotes stays text."""
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return value if isinstance(value, int | str) else text
 

@@ -140,7 +140,7 @@ def _scalar(event: Any, reader: YAML) -> Scalar:
         return Scalar(mark, event.value, anchor)
     try:
         value = reader.constructor.construct_object(ScalarNode(tag, event.value))
-    except (ValueError, LookupError, OverflowError, YAMLError):
+    except ValueError, LookupError, OverflowError, YAMLError:
         raise fatal(
             f"{event.value[:60]!r} is not a valid {tag.removeprefix(_CORE)}", mark
         ) from None

@@ -19,7 +19,7 @@ class Access(Feature):
                 try:
                     await read(task.task_id)
                     self.allowed.append(f"{read.__qualname__}({task.task_id})")
-                except (PermissionDeniedError, NotFoundError):
+                except PermissionDeniedError, NotFoundError:
                     self.refused += 1
 
     async def took_effect(self):

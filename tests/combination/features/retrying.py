@@ -53,7 +53,7 @@ class Retrying(Feature):
         try:
             with ctx.retrying(retry, timeout_ms=20):
                 answer.notes["stock"] = await ctx.step(reserve, answer.order.item)
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             answer.notes["stock"] = await ctx.step(apologize)
 
     async def reserve(self, ctx, item: str) -> str:

@@ -25,7 +25,7 @@ async def reimburse(ctx: Context, expense: str) -> None:
 async def reimburse_corrected(ctx: Context, expense: str) -> None:
     try:
         await ctx.approve("expense", expense, timeout_ms=hours(4))
-    except (ApprovalRejectedError, WaitTimeoutError):
+    except ApprovalRejectedError, WaitTimeoutError:
         return
     await post_once(ctx, bank, expense, key="pay")
 

@@ -27,7 +27,7 @@ def changed_since(base: str, root: Path = ROOT) -> tuple[str, list[str]] | None:
     for revision in [base] if base else _MAIN:
         try:
             (fork,) = _git(root, "merge-base", "--", revision, "HEAD")
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             continue
         tracked = _git(root, "diff", "--name-only", "--no-renames", "-z", fork, "--")
         return revision, tracked + _git(root, "ls-files", "--others", "--exclude-standard", "-z")

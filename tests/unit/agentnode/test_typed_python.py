@@ -28,7 +28,7 @@ UNKNOWN = "Unknown" if sys.version_info >= (3, 14) else "'Unknown'"
 
 class Line(TypedDict):
     due: date
-    parts: NotRequired["list[Line]"]
+    parts: NotRequired[list[Line]]
 
 
 class Note(Line, total=False):
@@ -40,13 +40,13 @@ class Page(TypedDict, Generic[T]):
 
 
 class Unresolved(TypedDict):
-    part: "Unknown"  # noqa: F821
+    part: Unknown  # noqa: F821
 
 
 @dataclass
 class Order:
     line: Line
-    earlier: "Order | None" = None
+    earlier: Order | None = None
 
 
 @dataclass(slots=True, frozen=True)
@@ -102,7 +102,7 @@ def test_a_typed_dict_is_validated_and_has_a_json_schema():
 
 
 def test_a_generator_stays_an_iterator():
-    kind, note = ValueType(Generator[Note, None, None]), {"due": DAY, "text": [{"due": DAY}]}
+    kind, note = ValueType(Generator[Note]), {"due": DAY, "text": [{"due": DAY}]}
     assert next(kind.read(kind.write([note]))) == note
 
 

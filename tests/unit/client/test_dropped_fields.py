@@ -53,7 +53,7 @@ class Custom(Model):
 
 
 class Tree(Model):
-    parts: list["Tree"] = []
+    parts: list[Tree] = []
 
 
 class Binary(Model):

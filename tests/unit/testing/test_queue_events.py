@@ -30,7 +30,7 @@ agent = Agent(events_topic="events")
 async def pay(ctx: Context, timeout_ms: int | None = None) -> str:
     try:
         await ctx.approve("pay", "secret", timeout_ms=timeout_ms)
-    except (ApprovalRejectedError, WaitTimeoutError):
+    except ApprovalRejectedError, WaitTimeoutError:
         return "no"
     return "yes"
 

@@ -38,7 +38,7 @@ def checked_setting(given: bool | Redact) -> bool | Redact:
         return given
     try:
         signature_of(given).bind("", {})
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise TypeError(
             f"record_inputs must be True, False or a function (name, inputs), not {given!r}"
         ) from None
@@ -89,6 +89,6 @@ def _positional_names(function: Any) -> Sequence[str]:
         return parameters_of(plain)[is_bound:]
     try:
         parameters = signature_of(function).parameters
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return ()
     return [name for name, one in parameters.items() if one.kind in _BY_POSITION]

@@ -72,7 +72,7 @@ async def run(ctx: Context, graph: Any, turn: Turn, options: dict[str, Any]) -> 
     try:
         with deferring(_interrupt_for_browser):
             output = await run_graph(ctx, graph, given, **options)
-    except (TaskSuspended, GeneratorExit):
+    except TaskSuspended, GeneratorExit:
         raise
     except BaseException:
         user.settle(accepted=False)

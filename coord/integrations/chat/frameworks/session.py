@@ -146,5 +146,5 @@ def _is_structured(text: str) -> bool:
     """Structured output is not shown, so no transcript has it."""
     try:
         return isinstance(json.loads(text), dict)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

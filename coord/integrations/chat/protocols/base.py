@@ -126,7 +126,9 @@ class Protocol(ABC):
     def update(self, turn: Exchange) -> str:
         events: list[Event] = []
         turn = turn._replace(parts=shown(turn))
-        if len(turn.parts) < len(self._sent) or not all(map(_extends, self._sent, turn.parts)):
+        if len(turn.parts) < len(self._sent) or not all(
+            map(_extends, self._sent, turn.parts, strict=False)
+        ):
             events += [*self._close(), *self._erase()]
             self._sent = ()
         for old, new in zip_longest(self._sent, turn.parts):

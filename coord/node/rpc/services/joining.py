@@ -102,7 +102,7 @@ class NodeJoins:
         try:
             signer = await asyncio.to_thread(self._signer)
             return await asyncio.to_thread(signer.issue, member.node_id, key.key, hosts)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise errors.no_authority(self._backend.node_id) from None
 
 

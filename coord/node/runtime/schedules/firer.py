@@ -126,7 +126,7 @@ class ScheduleFirer:
             outcome = self._proposer.submit(
                 ScheduleKind.FIRE_SCHEDULE, raw, command, namespace=name[0], cost_us=cost
             )
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             self._postpone(name)
         else:
             outcome.add_done_callback(partial(self._ended, name, command))

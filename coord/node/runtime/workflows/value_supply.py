@@ -150,7 +150,7 @@ class ValueSupply:
         try:
             cost = cost_us(self._state_machine.state, command, len(raw))
             outcome = self._proposer.submit(WorkflowKind.SUPPLY_VALUES, raw, command, cost_us=cost)
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             self._postpone(key, _AFTER_REFUSAL_S)
         else:
             outcome.add_done_callback(partial(self._ended, key))

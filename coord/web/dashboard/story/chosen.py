@@ -108,7 +108,7 @@ async def _can_retry(client: Client, task: Task, entry: JournalEntry) -> bool:
     try:
         await check_workflow(client.workflows, task, None)
         await client.tasks.preview_retry(task.task_id, entry.number)
-    except (FailedPreconditionError, InvalidArgumentError):
+    except FailedPreconditionError, InvalidArgumentError:
         return False
     return REFUSALS.isdisjoint((await client.tasks.explain(task.task_id)).reasons)
 

@@ -45,7 +45,7 @@ def parsed(data: bytes) -> Any:
     """Return a value as JSON, or None if it is something else."""
     try:
         return json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

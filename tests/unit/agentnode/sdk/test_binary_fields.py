@@ -39,7 +39,7 @@ class Folder(BaseModel):
     type: date | str
     files: dict[str, Upload | Page]
     key: SecretBytes | None = None
-    folders: list["Folder"] = []
+    folders: list[Folder] = []
 
 
 class Checked(BaseModel):

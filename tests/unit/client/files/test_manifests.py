@@ -177,7 +177,7 @@ async def test_any_changed_byte_of_a_manifest_is_harmless(new, blobs, tmp_path) 
         changed = with_manifest(body[:at] + bytes([body[at] ^ 0x81]) + body[at + 1 :])
         try:
             await there.restore(blobs, await load_tree(blobs, blobs.add(changed + head[end:])))
-        except (FilesError, LookupError):  # The latter is a missing blob or chunk.
+        except FilesError, LookupError:  # The latter is a missing blob or chunk.
             rejected += 1
     assert rejected > len(body) // 2
     assert (len(os.listdir(tmp_path)), snapshot(here.root)) == (2, before)

@@ -30,7 +30,7 @@ def test_a_planted_bug_is_caught(bug: str, monkeypatch: pytest.MonkeyPatch) -> N
     plant, fault, words = PLANTED[bug]
     plant(monkeypatch)
     with pytest.raises(AssertionError, match=words):
-        list(map(at_every_operation, [fault] * 5, range(5)))
+        list(map(at_every_operation, [fault] * 5, range(5), strict=False))
 
 
 @pytest.mark.slow

@@ -266,6 +266,6 @@ class Claiming:
         command, identity = self._backend.decode(kind, ending)
         try:
             await self._backend.submit(kind, ending, command, identity)
-        except (CallError, ReplicationError):
+        except CallError, ReplicationError:
             # Then their leases run out: the claimer does not know of them either way.
             return

@@ -175,7 +175,7 @@ def block_once() -> str:
     outside.hang()
     try:
         current_context().emit("late")
-    except (TimeoutError, TaskCancelledError):
+    except TimeoutError, TaskCancelledError:
         outside.log.append("refused")
     outside.ended.set()
     return "first"
