@@ -23,6 +23,7 @@ _RELEASED = (
     ("0.6.0", "f16c0d98", 11),
     ("0.7.0", "003ef9ed", 12),
     ("0.8.0", "9004cdcd", 13),
+    ("0.9.0", "c01becaf", 14),
 )
 OLD_COMMITS = {commit: level for _, commit, level in _RELEASED}
 RELEASES = {name: commit for name, commit, _ in _RELEASED}
@@ -37,6 +38,7 @@ class Build:
     root: Path
     level: int
     version: str
+    python: str = sys.executable
 
     @property
     def variables(self) -> dict[str, str]:
@@ -46,7 +48,7 @@ class Build:
     def run(self, *arguments: str, timeout_s: float = 120) -> str:
         """What `python ARGUMENTS` prints. AssertionError if it fails."""
         ended = subprocess.run(
-            [sys.executable, *arguments],
+            [self.python, *arguments],
             env={**os.environ, **self.variables},
             capture_output=True,
             text=True,

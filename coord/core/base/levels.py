@@ -10,14 +10,14 @@ To change a rule, add a constant at the unreleased level, and ask `state.level >
 old rule stays in the domain's `legacy` module, because old logs are replayed with it. Task options
 state their levels in `proto/coord/v1/task_options.toml`.
 
-Levels up to 13 are released, so their rules must not change.
+Levels up to 14 are released, so their rules must not change.
 
 Clients and workers import this module too, so it must import nothing else from the core.
 """
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 14
+HIGHEST_LEVEL: Final = 15
 """The highest level that this build supports."""
 
 # Level 1
@@ -365,3 +365,5 @@ PAUSED_GRAPHS_LEVEL: Final = 14
 """Journals record that a graph was paused, in a format that is withheld from older workers."""
 PURGED_BUDGETS_LEVEL: Final = 14
 """The cluster deletes what a purged workflow has spent of its budget."""
+
+# Level 15 has no rules yet.
