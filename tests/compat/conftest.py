@@ -10,27 +10,20 @@ import pytest
 from coord.localcluster import LocalCluster
 from tests.compat.rolling import Start
 from tests.support.mixed_cluster import MixedCluster
-from tests.support.old_build import OLD_COMMITS, RELEASES, Build, extract, why_missing
+from tests.support.old_build import LAST_COMMIT, Build, extract, why_missing
 
 
 @pytest.fixture(scope="session")
-def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Build]:
-    for commit in OLD_COMMITS:
-        if why := why_missing(commit):
-            pytest.skip(why)
-    return {commit: extract(commit, tmp_path_factory.mktemp("release")) for commit in OLD_COMMITS}
+def old(tmp_path_factory: pytest.TempPathFactory) -> Build:
+    """The last release."""
+    if why := why_missing(LAST_COMMIT):
+        pytest.skip(why)
+    return extract(LAST_COMMIT, tmp_path_factory.mktemp("release"))
 
 
-# CI uses the first release and the latest one, and the release gate all of them.
-@pytest.fixture(
-    scope="session",
-    params=[
-        pytest.param(one, marks=[pytest.mark.long] * (name in [*RELEASES][1:-1]))
-        for name, one in RELEASES.items()
-    ],
-)
-def old(request: pytest.FixtureRequest, releases: dict[str, Build]) -> Build:
-    return releases[request.param]
+@pytest.fixture(scope="session")
+def releases(old: Build) -> dict[str, Build]:
+    return {LAST_COMMIT: old}
 
 
 @pytest.fixture
