@@ -20,7 +20,7 @@ from tests.support.api_server import ApiServer, kube_apiserver
 from tests.support.containers import ROOT, Container, output_of, stop_all, tool
 from tests.support.etcd import etcd_server
 from tests.support.kubernetes import CHART, NODES, Manifest, helm, only, render
-from tests.support.old_build import RELEASES, why_missing
+from tests.support.old_build import LAST_COMMIT, RELEASES, why_missing
 from tests.support.pages import Page
 from tests.support.waiting import eventually
 
@@ -272,7 +272,7 @@ def test_outside_clients_reach_only_the_client_port_of_ready_nodes(tmp_path: Pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("commit", [RELEASES["0.4.0"], RELEASES["0.8.0"]])
+@pytest.mark.parametrize("commit", [RELEASES["0.4.0"], LAST_COMMIT])
 def test_the_reused_values_of_a_release_give_the_same_workloads(
     commit: str, tmp_path: Path
 ) -> None:
