@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -108,7 +109,7 @@ class User(_message.Message):
     has_password: bool
     create_revision: int
     mod_revision: int
-    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: bool = ..., has_password: bool = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: _Optional[bool] = ..., has_password: _Optional[bool] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ...) -> None: ...
 
 class PutUserRequest(_message.Message):
     __slots__ = ("header", "name", "bindings", "disabled", "password_hash", "only_new", "expected_revision")
@@ -126,7 +127,7 @@ class PutUserRequest(_message.Message):
     password_hash: str
     only_new: bool
     expected_revision: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: bool = ..., password_hash: _Optional[str] = ..., only_new: bool = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: _Optional[bool] = ..., password_hash: _Optional[str] = ..., only_new: _Optional[bool] = ..., expected_revision: _Optional[int] = ...) -> None: ...
 
 class PutUserResponse(_message.Message):
     __slots__ = ("header", "user")
@@ -166,7 +167,7 @@ class ListUsersResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     users: _containers.RepeatedCompositeFieldContainer[User]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., users: _Optional[_Iterable[_Union[User, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., users: _Optional[_Iterable[_Union[User, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class Rule(_message.Message):
     __slots__ = ("verb", "thing", "first", "end")
@@ -190,7 +191,7 @@ class Role(_message.Message):
     rules: _containers.RepeatedCompositeFieldContainer[Rule]
     built_in: bool
     mod_revision: int
-    def __init__(self, name: _Optional[str] = ..., rules: _Optional[_Iterable[_Union[Rule, _Mapping]]] = ..., built_in: bool = ..., mod_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., rules: _Optional[_Iterable[_Union[Rule, _Mapping]]] = ..., built_in: _Optional[bool] = ..., mod_revision: _Optional[int] = ...) -> None: ...
 
 class PutRoleRequest(_message.Message):
     __slots__ = ("header", "name", "rules", "expected_revision")
@@ -258,7 +259,7 @@ class CreateTokenRequest(_message.Message):
     task_id: str
     fencing_token: int
     login: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., secret_hash: _Optional[bytes] = ..., user: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., note: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., login: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., secret_hash: _Optional[bytes] = ..., user: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., note: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., login: _Optional[bool] = ...) -> None: ...
 
 class CreateTokenResponse(_message.Message):
     __slots__ = ("header", "id", "expires_unix_ms", "token")
@@ -326,7 +327,7 @@ class ListTokensResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     tokens: _containers.RepeatedCompositeFieldContainer[Token]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tokens: _Optional[_Iterable[_Union[Token, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tokens: _Optional[_Iterable[_Union[Token, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class RevokeCertificateRequest(_message.Message):
     __slots__ = ("header", "serial", "until_unix_ms")
@@ -386,7 +387,7 @@ class ListAuditResponse(_message.Message):
     more: bool
     previous_hash: bytes
     last_number: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., records: _Optional[_Iterable[_Union[AuditRecord, _Mapping]]] = ..., more: bool = ..., previous_hash: _Optional[bytes] = ..., last_number: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., records: _Optional[_Iterable[_Union[AuditRecord, _Mapping]]] = ..., more: _Optional[bool] = ..., previous_hash: _Optional[bytes] = ..., last_number: _Optional[int] = ...) -> None: ...
 
 class UseJoinTokenRequest(_message.Message):
     __slots__ = ("secret_hash", "node_id", "key_hash")

@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -16,7 +17,7 @@ class CreateBackupRequest(_message.Message):
     max_stale_ms: int
     skip_missing_values: bool
     history: bool
-    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: bool = ..., history: bool = ...) -> None: ...
+    def __init__(self, stale: _Optional[bool] = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: _Optional[bool] = ..., history: _Optional[bool] = ...) -> None: ...
 
 class BackupManifest(_message.Message):
     __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version", "voters")

@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -32,7 +33,7 @@ class WriteBlobRequest(_message.Message):
     board: str
     workflow_id: str
     task_id: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: bool = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., topic: _Optional[str] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: _Optional[bool] = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., topic: _Optional[str] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
 
 class WriteBlobResponse(_message.Message):
     __slots__ = ("header", "upload", "pointer", "written_unix_ms")
@@ -114,7 +115,7 @@ class ListBlobsRequest(_message.Message):
     owned: bool
     limit: int
     after: str
-    def __init__(self, prefix: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., owned: bool = ..., limit: _Optional[int] = ..., after: _Optional[str] = ...) -> None: ...
+    def __init__(self, prefix: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., owned: _Optional[bool] = ..., limit: _Optional[int] = ..., after: _Optional[str] = ...) -> None: ...
 
 class ListBlobsResponse(_message.Message):
     __slots__ = ("header", "blobs", "next")
@@ -148,7 +149,7 @@ class DeleteBlobResponse(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     deleted: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: _Optional[bool] = ...) -> None: ...
 
 class LinkBlobsRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "names", "source_task_id", "source_prefix", "target_prefix")

@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import blob_pb2 as coord_dot_v1_dot_blob__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in coord/v1/blob_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class BlobsStub(object):
+class BlobsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -61,7 +42,7 @@ class BlobsStub(object):
                 _registered_method=True)
 
 
-class BlobsServicer(object):
+class BlobsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Write(self, request, context):
@@ -135,7 +116,7 @@ def add_BlobsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Blobs(object):
+class Blobs:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -3,7 +3,8 @@ from coord.pb import journal_pb2 as _journal_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -57,7 +58,7 @@ class WriteBoardRequest(_message.Message):
     expected_version: int
     call: _journal_pb2.JournalCall
     is_update: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., delete: bool = ..., clear: bool = ..., expected_version: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., is_update: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., delete: _Optional[bool] = ..., clear: _Optional[bool] = ..., expected_version: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., is_update: _Optional[bool] = ...) -> None: ...
 
 class WriteBoardResponse(_message.Message):
     __slots__ = ("header", "recorded", "applied", "version", "existed")
@@ -71,7 +72,7 @@ class WriteBoardResponse(_message.Message):
     applied: bool
     version: int
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., applied: bool = ..., version: _Optional[int] = ..., existed: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., applied: _Optional[bool] = ..., version: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
 
 class GetBoardEntryRequest(_message.Message):
     __slots__ = ("board", "workflow_id", "task_id", "fencing_token", "key")
@@ -165,7 +166,7 @@ class ListBoardEntriesRequest(_message.Message):
     after: str
     limit: int
     omit_values: bool
-    def __init__(self, board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., omit_values: bool = ...) -> None: ...
+    def __init__(self, board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., omit_values: _Optional[bool] = ...) -> None: ...
 
 class ListBoardEntriesResponse(_message.Message):
     __slots__ = ("header", "entries", "more")
@@ -175,7 +176,7 @@ class ListBoardEntriesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     entries: _containers.RepeatedCompositeFieldContainer[BoardEntry]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[BoardEntry, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[BoardEntry, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class BoardInfo(_message.Message):
     __slots__ = ("name", "keys", "size", "written_unix_ms")
@@ -207,7 +208,7 @@ class ListBoardsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     boards: _containers.RepeatedCompositeFieldContainer[BoardInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., boards: _Optional[_Iterable[_Union[BoardInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., boards: _Optional[_Iterable[_Union[BoardInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class WatchBoardRequest(_message.Message):
     __slots__ = ("header", "board", "workflow_id", "key", "version", "task_id", "fencing_token", "signal", "cancel")
@@ -229,7 +230,7 @@ class WatchBoardRequest(_message.Message):
     fencing_token: int
     signal: str
     cancel: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., signal: _Optional[str] = ..., cancel: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., version: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., signal: _Optional[str] = ..., cancel: _Optional[bool] = ...) -> None: ...
 
 class WatchBoardResponse(_message.Message):
     __slots__ = ("header",)

@@ -6,7 +6,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -94,7 +95,7 @@ class BulkFindRequest(_message.Message):
     limit: int
     count_all: bool
     priority: int
-    def __init__(self, action: _Optional[_Union[BulkAction, str]] = ..., tasks: _Optional[_Union[TaskFilter, _Mapping]] = ..., workflows: _Optional[_Union[WorkflowFilter, _Mapping]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., count_all: bool = ..., priority: _Optional[int] = ...) -> None: ...
+    def __init__(self, action: _Optional[_Union[BulkAction, str]] = ..., tasks: _Optional[_Union[TaskFilter, _Mapping]] = ..., workflows: _Optional[_Union[WorkflowFilter, _Mapping]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ..., revision: _Optional[int] = ..., after: _Optional[int] = ..., limit: _Optional[int] = ..., count_all: _Optional[bool] = ..., priority: _Optional[int] = ...) -> None: ...
 
 class BulkFindResponse(_message.Message):
     __slots__ = ("header", "revision", "ids", "count", "excluded", "next", "searched_revision")

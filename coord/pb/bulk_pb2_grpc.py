@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import bulk_pb2 as coord_dot_v1_dot_bulk__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in coord/v1/bulk_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class BulkStub(object):
+class BulkStub:
     """The caller alternates between Find and ApplyToTasks or ApplyToWorkflows, so every request does a
     bounded amount of work. The cluster keeps no state between the requests.
     """
@@ -53,7 +34,7 @@ class BulkStub(object):
                 _registered_method=True)
 
 
-class BulkServicer(object):
+class BulkServicer:
     """The caller alternates between Find and ApplyToTasks or ApplyToWorkflows, so every request does a
     bounded amount of work. The cluster keeps no state between the requests.
     """
@@ -106,7 +87,7 @@ def add_BulkServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Bulk(object):
+class Bulk:
     """The caller alternates between Find and ApplyToTasks or ApplyToWorkflows, so every request does a
     bounded amount of work. The cluster keeps no state between the requests.
     """

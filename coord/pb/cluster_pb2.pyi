@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -42,7 +43,7 @@ class MemberStatus(_message.Message):
     secured: bool
     certificate_expires_unix_ms: int
     watchers: int
-    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ..., watchers: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: _Optional[bool] = ..., certificate_expires_unix_ms: _Optional[int] = ..., watchers: _Optional[int] = ...) -> None: ...
 
 class BackupStatus(_message.Message):
     __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error", "log_interval_ms", "restorable_from_unix_ms", "restorable_until_unix_ms")
@@ -96,7 +97,7 @@ class StatusResponse(_message.Message):
     on_hold: bool
     restored_revision: int
     restored_state_unix_ms: int
-    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: _Optional[bool] = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: _Optional[bool] = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusRequest(_message.Message):
     __slots__ = ("brief", "after_term", "wait_ms")
@@ -106,7 +107,7 @@ class NodeStatusRequest(_message.Message):
     brief: bool
     after_term: int
     wait_ms: int
-    def __init__(self, brief: bool = ..., after_term: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, brief: _Optional[bool] = ..., after_term: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusResponse(_message.Message):
     __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch", "member_addresses", "sessions")
@@ -152,7 +153,7 @@ class NodeStatusResponse(_message.Message):
     epoch: str
     member_addresses: _containers.RepeatedScalarFieldContainer[str]
     sessions: int
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ..., sessions: _Optional[int] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: _Optional[bool] = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: _Optional[bool] = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ..., sessions: _Optional[int] = ...) -> None: ...
 
 class ResumeClusterRequest(_message.Message):
     __slots__ = ("header",)
@@ -166,7 +167,7 @@ class ResumeClusterResponse(_message.Message):
     WAS_ON_HOLD_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     was_on_hold: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., was_on_hold: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., was_on_hold: _Optional[bool] = ...) -> None: ...
 
 class NodeDigestRequest(_message.Message):
     __slots__ = ("min_applied_index", "wait_ms")
@@ -192,7 +193,7 @@ class DiagnoseRequest(_message.Message):
     __slots__ = ("local",)
     LOCAL_FIELD_NUMBER: _ClassVar[int]
     local: bool
-    def __init__(self, local: bool = ...) -> None: ...
+    def __init__(self, local: _Optional[bool] = ...) -> None: ...
 
 class DiskDiagnosis(_message.Message):
     __slots__ = ("free_bytes", "total_bytes", "sync_median_us", "error")
@@ -286,7 +287,7 @@ class Member(_message.Message):
     address: str
     peer_address: str
     learner: bool
-    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., peer_address: _Optional[str] = ..., learner: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., peer_address: _Optional[str] = ..., learner: _Optional[bool] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ()
@@ -332,7 +333,7 @@ class MemberLevel(_message.Message):
     id: str
     highest: int
     known: bool
-    def __init__(self, id: _Optional[str] = ..., highest: _Optional[int] = ..., known: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., highest: _Optional[int] = ..., known: _Optional[bool] = ...) -> None: ...
 
 class LevelResponse(_message.Message):
     __slots__ = ("level", "highest", "members")
@@ -401,7 +402,7 @@ class ResourceUsage(_message.Message):
     exhausted: bool
     used_by: _containers.ScalarMap[str, int]
     remedy: str
-    def __init__(self, resource: _Optional[str] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., automatic: bool = ..., alarm: bool = ..., exhausted: bool = ..., used_by: _Optional[_Mapping[str, int]] = ..., remedy: _Optional[str] = ...) -> None: ...
+    def __init__(self, resource: _Optional[str] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., automatic: _Optional[bool] = ..., alarm: _Optional[bool] = ..., exhausted: _Optional[bool] = ..., used_by: _Optional[_Mapping[str, int]] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class ObjectCount(_message.Message):
     __slots__ = ("kind", "count", "limit")
@@ -429,7 +430,7 @@ class QuotaResponse(_message.Message):
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
     idle_queue_retention_ms: int
     counts: _containers.RepeatedCompositeFieldContainer[ObjectCount]
-    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: bool = ..., automatic: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., idle_queue_retention_ms: _Optional[int] = ..., counts: _Optional[_Iterable[_Union[ObjectCount, _Mapping]]] = ...) -> None: ...
+    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: _Optional[bool] = ..., automatic: _Optional[bool] = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., idle_queue_retention_ms: _Optional[int] = ..., counts: _Optional[_Iterable[_Union[ObjectCount, _Mapping]]] = ...) -> None: ...
 
 class GetNamespaceQuotaRequest(_message.Message):
     __slots__ = ("namespace",)

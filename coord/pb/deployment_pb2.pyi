@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -32,7 +33,7 @@ class DeploymentInfo(_message.Message):
     tasks: int
     workflows: int
     standby: bool
-    def __init__(self, version: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., share: _Optional[int] = ..., workers: _Optional[int] = ..., tasks: _Optional[int] = ..., workflows: _Optional[int] = ..., standby: bool = ...) -> None: ...
+    def __init__(self, version: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., share: _Optional[int] = ..., workers: _Optional[int] = ..., tasks: _Optional[int] = ..., workflows: _Optional[int] = ..., standby: _Optional[bool] = ...) -> None: ...
 
 class ReleaseInfo(_message.Message):
     __slots__ = ("name", "workers", "runs", "retired")
@@ -44,7 +45,7 @@ class ReleaseInfo(_message.Message):
     workers: int
     runs: int
     retired: bool
-    def __init__(self, name: _Optional[str] = ..., workers: _Optional[int] = ..., runs: _Optional[int] = ..., retired: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., workers: _Optional[int] = ..., runs: _Optional[int] = ..., retired: _Optional[bool] = ...) -> None: ...
 
 class ListDeploymentsRequest(_message.Message):
     __slots__ = ("header",)
@@ -74,7 +75,7 @@ class SetDeploymentRequest(_message.Message):
     version: str
     share: int
     unset: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., version: _Optional[str] = ..., share: _Optional[int] = ..., unset: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., version: _Optional[str] = ..., share: _Optional[int] = ..., unset: _Optional[bool] = ...) -> None: ...
 
 class SetDeploymentResponse(_message.Message):
     __slots__ = ("header",)
@@ -96,7 +97,7 @@ class MoveRunsRequest(_message.Message):
     workflow_id: str
     task_id: str
     park: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ..., park: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., source: _Optional[str] = ..., target: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ..., park: _Optional[bool] = ...) -> None: ...
 
 class MoveRunsResponse(_message.Message):
     __slots__ = ("header", "move_id")
@@ -114,7 +115,7 @@ class RetireReleaseRequest(_message.Message):
     header: _common_pb2.RequestHeader
     release: str
     undo: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., release: _Optional[str] = ..., undo: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., release: _Optional[str] = ..., undo: _Optional[bool] = ...) -> None: ...
 
 class RetireReleaseResponse(_message.Message):
     __slots__ = ("header",)

@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -65,7 +66,7 @@ class Erasable(_message.Message):
     root: str
     earlier: bool
     trace: str
-    def __init__(self, key: _Optional[str] = ..., name: _Optional[str] = ..., matches: bool = ..., differs: bool = ..., serial: _Optional[int] = ..., parent: _Optional[int] = ..., workflow_id: _Optional[str] = ..., forked_from: _Optional[str] = ..., mailbox: _Optional[str] = ..., is_workflow: bool = ..., running: bool = ..., needed: bool = ..., recorded: _Optional[int] = ..., writers: _Optional[bytes] = ..., adapter: _Optional[str] = ..., root: _Optional[str] = ..., earlier: bool = ..., trace: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[str] = ..., name: _Optional[str] = ..., matches: _Optional[bool] = ..., differs: _Optional[bool] = ..., serial: _Optional[int] = ..., parent: _Optional[int] = ..., workflow_id: _Optional[str] = ..., forked_from: _Optional[str] = ..., mailbox: _Optional[str] = ..., is_workflow: _Optional[bool] = ..., running: _Optional[bool] = ..., needed: _Optional[bool] = ..., recorded: _Optional[int] = ..., writers: _Optional[bytes] = ..., adapter: _Optional[str] = ..., root: _Optional[str] = ..., earlier: _Optional[bool] = ..., trace: _Optional[str] = ...) -> None: ...
 
 class FindErasableResponse(_message.Message):
     __slots__ = ("header", "records", "cursor")
@@ -98,7 +99,7 @@ class EraseRequest(_message.Message):
     keys: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
     everything: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., step: _Optional[str] = ..., kind: _Optional[str] = ..., keys: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., everything: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., step: _Optional[str] = ..., kind: _Optional[str] = ..., keys: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., everything: _Optional[bool] = ...) -> None: ...
 
 class EraseResponse(_message.Message):
     __slots__ = ("header", "pending", "wipe_revision")
@@ -114,7 +115,7 @@ class ErasureStatusRequest(_message.Message):
     __slots__ = ("local",)
     LOCAL_FIELD_NUMBER: _ClassVar[int]
     local: bool
-    def __init__(self, local: bool = ...) -> None: ...
+    def __init__(self, local: _Optional[bool] = ...) -> None: ...
 
 class NodeErasure(_message.Message):
     __slots__ = ("id", "available", "wiped_revision", "activity", "problem")
@@ -128,7 +129,7 @@ class NodeErasure(_message.Message):
     wiped_revision: int
     activity: str
     problem: str
-    def __init__(self, id: _Optional[str] = ..., available: bool = ..., wiped_revision: _Optional[int] = ..., activity: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., available: _Optional[bool] = ..., wiped_revision: _Optional[int] = ..., activity: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class ErasureStatusResponse(_message.Message):
     __slots__ = ("nodes",)

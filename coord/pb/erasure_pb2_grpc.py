@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import erasure_pb2 as coord_dot_v1_dot_erasure__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in coord/v1/erasure_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class ErasureStub(object):
+class ErasureStub:
     """The caller finds the records, follows their links, and erases them in batches. Find and Erase
     are for administrators.
     """
@@ -53,7 +34,7 @@ class ErasureStub(object):
                 _registered_method=True)
 
 
-class ErasureServicer(object):
+class ErasureServicer:
     """The caller finds the records, follows their links, and erases them in batches. Find and Erase
     are for administrators.
     """
@@ -105,7 +86,7 @@ def add_ErasureServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Erasure(object):
+class Erasure:
     """The caller finds the records, follows their links, and erases them in batches. Find and Erase
     are for administrators.
     """

@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import etcd_election_pb2 as etcd_dot_election__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in etcd/election_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class ElectionStub(object):
+class ElectionStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -61,7 +42,7 @@ class ElectionStub(object):
                 _registered_method=True)
 
 
-class ElectionServicer(object):
+class ElectionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Campaign(self, request, context):
@@ -130,7 +111,7 @@ def add_ElectionServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Election(object):
+class Election:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import etcd_rpc_pb2 as etcd_dot_rpc__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in etcd/rpc_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class KVStub(object):
+class KVStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -61,7 +42,7 @@ class KVStub(object):
                 _registered_method=True)
 
 
-class KVServicer(object):
+class KVServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Range(self, request, context):
@@ -130,7 +111,7 @@ def add_KVServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class KV(object):
+class KV:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -269,7 +250,7 @@ class KV(object):
             _registered_method=True)
 
 
-class WatchStub(object):
+class WatchStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -285,7 +266,7 @@ class WatchStub(object):
                 _registered_method=True)
 
 
-class WatchServicer(object):
+class WatchServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Watch(self, request_iterator, context):
@@ -310,7 +291,7 @@ def add_WatchServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Watch(object):
+class Watch:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -341,7 +322,7 @@ class Watch(object):
             _registered_method=True)
 
 
-class LeaseStub(object):
+class LeaseStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -377,7 +358,7 @@ class LeaseStub(object):
                 _registered_method=True)
 
 
-class LeaseServicer(object):
+class LeaseServicer:
     """Missing associated documentation comment in .proto file."""
 
     def LeaseGrant(self, request, context):
@@ -446,7 +427,7 @@ def add_LeaseServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Lease(object):
+class Lease:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -585,7 +566,7 @@ class Lease(object):
             _registered_method=True)
 
 
-class ClusterStub(object):
+class ClusterStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -601,7 +582,7 @@ class ClusterStub(object):
                 _registered_method=True)
 
 
-class ClusterServicer(object):
+class ClusterServicer:
     """Missing associated documentation comment in .proto file."""
 
     def MemberList(self, request, context):
@@ -626,7 +607,7 @@ def add_ClusterServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Cluster(object):
+class Cluster:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -657,7 +638,7 @@ class Cluster(object):
             _registered_method=True)
 
 
-class MaintenanceStub(object):
+class MaintenanceStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -678,7 +659,7 @@ class MaintenanceStub(object):
                 _registered_method=True)
 
 
-class MaintenanceServicer(object):
+class MaintenanceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Alarm(self, request, context):
@@ -715,7 +696,7 @@ def add_MaintenanceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Maintenance(object):
+class Maintenance:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
@@ -773,7 +754,7 @@ class Maintenance(object):
             _registered_method=True)
 
 
-class AuthStub(object):
+class AuthStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -789,7 +770,7 @@ class AuthStub(object):
                 _registered_method=True)
 
 
-class AuthServicer(object):
+class AuthServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Authenticate(self, request, context):
@@ -815,7 +796,7 @@ def add_AuthServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Auth(object):
+class Auth:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

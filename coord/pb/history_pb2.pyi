@@ -5,7 +5,8 @@ from coord.pb import workflow_pb2 as _workflow_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -124,7 +125,7 @@ class ListRunsRequest(_message.Message):
     before_revision: int
     roots: bool
     summarize: bool
-    def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., states: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., workflow_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., roots: bool = ..., summarize: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., states: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., workflow_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., roots: _Optional[bool] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class ListRunsResponse(_message.Message):
     __slots__ = ("header", "runs", "next_before_revision", "gaps", "enabled", "roots")
@@ -140,7 +141,7 @@ class ListRunsResponse(_message.Message):
     gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
     enabled: bool
     roots: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ..., roots: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: _Optional[bool] = ..., roots: _Optional[bool] = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
     __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back", "create_revision", "outcome_only", "summarize")
@@ -164,7 +165,7 @@ class GetRunRequest(_message.Message):
     create_revision: int
     outcome_only: bool
     summarize: bool
-    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ..., keep_inputs: bool = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: bool = ..., summarize: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: _Optional[bool] = ..., offset: _Optional[int] = ..., attempts_only: _Optional[bool] = ..., keep_inputs: _Optional[bool] = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: _Optional[bool] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
     __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete", "merged_into", "results")
@@ -211,7 +212,7 @@ class GetRunResponse(_message.Message):
     input_incomplete: bool
     merged_into: str
     results: RecordedResults
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: bool = ..., merged_into: _Optional[str] = ..., results: _Optional[_Union[RecordedResults, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: _Optional[bool] = ..., merged_into: _Optional[str] = ..., results: _Optional[_Union[RecordedResults, _Mapping]] = ...) -> None: ...
 
 class RecordedResults(_message.Message):
     __slots__ = ("results",)
@@ -256,7 +257,7 @@ class GetCostRequest(_message.Message):
     before_revision: int
     use_totals: bool
     cursor: str
-    def __init__(self, by: _Optional[str] = ..., queue: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_descendants: bool = ..., interval_ms: _Optional[int] = ..., list_calls: bool = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., use_totals: bool = ..., cursor: _Optional[str] = ...) -> None: ...
+    def __init__(self, by: _Optional[str] = ..., queue: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_descendants: _Optional[bool] = ..., interval_ms: _Optional[int] = ..., list_calls: _Optional[bool] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., use_totals: _Optional[bool] = ..., cursor: _Optional[str] = ...) -> None: ...
 
 class Cost(_message.Message):
     __slots__ = ("calls", "unpriced_calls", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens", "reasoning_tokens", "latency_ms", "nano_usd", "unknown_calls", "estimated_tokens", "rejected_calls")
@@ -346,7 +347,7 @@ class GetCostResponse(_message.Message):
     rejected_groups: _containers.RepeatedCompositeFieldContainer[CostGroup]
     from_totals: bool
     cursor: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., calls: _Optional[_Iterable[_Union[RecordedModelCall, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ..., excluded_queues: _Optional[_Iterable[str]] = ..., restricted: bool = ..., charges: _Optional[_Iterable[_Union[ChargeTotal, _Mapping]]] = ..., rejected_groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., from_totals: bool = ..., cursor: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., calls: _Optional[_Iterable[_Union[RecordedModelCall, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: _Optional[bool] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., restricted: _Optional[bool] = ..., charges: _Optional[_Iterable[_Union[ChargeTotal, _Mapping]]] = ..., rejected_groups: _Optional[_Iterable[_Union[CostGroup, _Mapping]]] = ..., from_totals: _Optional[bool] = ..., cursor: _Optional[str] = ...) -> None: ...
 
 class HistoryStatusRequest(_message.Message):
     __slots__ = ()
@@ -374,7 +375,7 @@ class HistoryStatusResponse(_message.Message):
     gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
     problem: str
     cost_labels: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., database_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., problem: _Optional[str] = ..., cost_labels: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., enabled: _Optional[bool] = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., database_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., problem: _Optional[str] = ..., cost_labels: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConfigureHistoryRequest(_message.Message):
     __slots__ = ("header", "enabled", "retention_ms", "budget_bytes")
@@ -386,7 +387,7 @@ class ConfigureHistoryRequest(_message.Message):
     enabled: bool
     retention_ms: int
     budget_bytes: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., enabled: _Optional[bool] = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ...) -> None: ...
 
 class ConfigureHistoryResponse(_message.Message):
     __slots__ = ("header",)
@@ -402,7 +403,7 @@ class SetQueueHistoryRequest(_message.Message):
     header: _common_pb2.RequestHeader
     queue: str
     enabled: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., enabled: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., enabled: _Optional[bool] = ...) -> None: ...
 
 class SetQueueHistoryResponse(_message.Message):
     __slots__ = ("header",)
@@ -418,7 +419,7 @@ class SetCostLabelRequest(_message.Message):
     header: _common_pb2.RequestHeader
     label: str
     enabled: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., label: _Optional[str] = ..., enabled: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., label: _Optional[str] = ..., enabled: _Optional[bool] = ...) -> None: ...
 
 class SetCostLabelResponse(_message.Message):
     __slots__ = ("header",)

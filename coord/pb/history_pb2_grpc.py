@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import history_pb2 as coord_dot_v1_dot_history__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in coord/v1/history_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class HistoryStub(object):
+class HistoryStub:
     """Each node records its own history. The leader serves reads, unless they accept stale data.
     """
 
@@ -77,7 +58,7 @@ class HistoryStub(object):
                 _registered_method=True)
 
 
-class HistoryServicer(object):
+class HistoryServicer:
     """Each node records its own history. The leader serves reads, unless they accept stale data.
     """
 
@@ -188,7 +169,7 @@ def add_HistoryServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class History(object):
+class History:
     """Each node records its own history. The leader serves reads, unless they accept stale data.
     """
 

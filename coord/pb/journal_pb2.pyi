@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -95,7 +96,7 @@ class JournalItem(_message.Message):
     input: bytes
     duration_ms: int
     marks: str
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ..., input: _Optional[bytes] = ..., duration_ms: _Optional[int] = ..., marks: _Optional[str] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: _Optional[bool] = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ..., input: _Optional[bytes] = ..., duration_ms: _Optional[int] = ..., marks: _Optional[str] = ...) -> None: ...
 
 class WriteJournalRequest(_message.Message):
     __slots__ = ("header", "items")
@@ -139,7 +140,7 @@ class ReadJournalRequest(_message.Message):
     accept_pointers: bool
     keep_inputs: bool
     check_fork: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ..., keep_inputs: bool = ..., check_fork: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ..., keep_inputs: _Optional[bool] = ..., check_fork: _Optional[bool] = ...) -> None: ...
 
 class ReadJournalResponse(_message.Message):
     __slots__ = ("header", "entries", "more", "cannot_fork")
@@ -151,7 +152,7 @@ class ReadJournalResponse(_message.Message):
     entries: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     more: bool
     cannot_fork: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: bool = ..., cannot_fork: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: _Optional[bool] = ..., cannot_fork: _Optional[str] = ...) -> None: ...
 
 class ForkTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "after", "payload", "idempotency_key", "trace")
@@ -179,7 +180,7 @@ class ForkTaskResponse(_message.Message):
     task_id: str
     revision: int
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
 
 class ResolveTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "note", "rerun", "discard", "signals", "foreseen", "journal_length", "restart_token", "ended_revision")
@@ -203,7 +204,7 @@ class ResolveTaskRequest(_message.Message):
     journal_length: int
     restart_token: int
     ended_revision: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: bool = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ..., foreseen: _Optional[str] = ..., journal_length: _Optional[int] = ..., restart_token: _Optional[int] = ..., ended_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., note: _Optional[int] = ..., rerun: _Optional[bool] = ..., discard: _Optional[_Iterable[int]] = ..., signals: _Optional[_Iterable[str]] = ..., foreseen: _Optional[str] = ..., journal_length: _Optional[int] = ..., restart_token: _Optional[int] = ..., ended_revision: _Optional[int] = ...) -> None: ...
 
 class ResolveTaskResponse(_message.Message):
     __slots__ = ("header",)
@@ -225,7 +226,7 @@ class RetryChildRequest(_message.Message):
     child_id: str
     handled: bool
     cancelled: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., child_id: _Optional[str] = ..., handled: bool = ..., cancelled: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., child_id: _Optional[str] = ..., handled: _Optional[bool] = ..., cancelled: _Optional[bool] = ...) -> None: ...
 
 class RetryChildResponse(_message.Message):
     __slots__ = ("header", "retried")
@@ -233,7 +234,7 @@ class RetryChildResponse(_message.Message):
     RETRIED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     retried: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., retried: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., retried: _Optional[bool] = ...) -> None: ...
 
 class Handover(_message.Message):
     __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms", "locks")

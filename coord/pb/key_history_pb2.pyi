@@ -2,7 +2,8 @@ from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -26,7 +27,7 @@ class KeyVersion(_message.Message):
     deleted: bool
     value: bytes
     version: int
-    def __init__(self, revision: _Optional[int] = ..., deleted: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
+    def __init__(self, revision: _Optional[int] = ..., deleted: _Optional[bool] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class KeyHistoryResponse(_message.Message):
     __slots__ = ("header", "versions", "more")
@@ -36,4 +37,4 @@ class KeyHistoryResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     versions: _containers.RepeatedCompositeFieldContainer[KeyVersion]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., versions: _Optional[_Iterable[_Union[KeyVersion, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., versions: _Optional[_Iterable[_Union[KeyVersion, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...

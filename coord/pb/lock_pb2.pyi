@@ -3,7 +3,8 @@ from coord.pb import journal_pb2 as _journal_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -35,7 +36,7 @@ class AcquireLockResponse(_message.Message):
     lock: LockInfo
     queued: bool
     generation: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., acquired: bool = ..., fencing_token: _Optional[int] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., queued: bool = ..., generation: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., acquired: _Optional[bool] = ..., fencing_token: _Optional[int] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., queued: _Optional[bool] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class ReleaseLockRequest(_message.Message):
     __slots__ = ("header", "name", "fencing_token")
@@ -109,7 +110,7 @@ class LockHolder(_message.Message):
     value: bytes
     remaining_ms: int
     stopping: bool
-    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., permits: _Optional[int] = ..., value: _Optional[bytes] = ..., remaining_ms: _Optional[int] = ..., stopping: bool = ...) -> None: ...
+    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., permits: _Optional[int] = ..., value: _Optional[bytes] = ..., remaining_ms: _Optional[int] = ..., stopping: _Optional[bool] = ...) -> None: ...
 
 class LockInfo(_message.Message):
     __slots__ = ("name", "held", "session_id", "holder", "fencing_token", "remaining_ms", "waiters", "waiter_count", "kind", "holders", "holder_count", "limit", "permits_used", "stopping")
@@ -141,7 +142,7 @@ class LockInfo(_message.Message):
     limit: int
     permits_used: int
     stopping: bool
-    def __init__(self, name: _Optional[str] = ..., held: bool = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ..., kind: _Optional[str] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ..., limit: _Optional[int] = ..., permits_used: _Optional[int] = ..., stopping: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., held: _Optional[bool] = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ..., kind: _Optional[str] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ..., limit: _Optional[int] = ..., permits_used: _Optional[int] = ..., stopping: _Optional[bool] = ...) -> None: ...
 
 class GetLockRequest(_message.Message):
     __slots__ = ("name", "max_waiters", "after_ticket", "kind")
@@ -163,7 +164,7 @@ class GetLockResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     lock: LockInfo
     more_waiters: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., more_waiters: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., more_waiters: _Optional[bool] = ...) -> None: ...
 
 class ListLocksRequest(_message.Message):
     __slots__ = ("prefix", "limit", "after_name", "kind")
@@ -185,7 +186,7 @@ class ListLocksResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     locks: _containers.RepeatedCompositeFieldContainer[LockInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., locks: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., locks: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class JoinLockRequest(_message.Message):
     __slots__ = ("header", "kind", "name", "holder", "ttl_ms", "wait_ms", "permits", "limit", "value")
@@ -221,7 +222,7 @@ class LeaveLockRequest(_message.Message):
     name: str
     holder: str
     release: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., release: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., release: _Optional[bool] = ...) -> None: ...
 
 class SetLockValueRequest(_message.Message):
     __slots__ = ("header", "name", "fencing_token", "value")
@@ -315,7 +316,7 @@ class ExplainLockResponse(_message.Message):
     lock: LockInfo
     cycle: _containers.RepeatedCompositeFieldContainer[WaitLink]
     incomplete: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., cycle: _Optional[_Iterable[_Union[WaitLink, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., cycle: _Optional[_Iterable[_Union[WaitLink, _Mapping]]] = ..., incomplete: _Optional[bool] = ...) -> None: ...
 
 class EnterLockRequest(_message.Message):
     __slots__ = ("header", "call", "name", "shared", "wait_ms", "survives_restore")
@@ -331,7 +332,7 @@ class EnterLockRequest(_message.Message):
     shared: bool
     wait_ms: int
     survives_restore: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., shared: bool = ..., wait_ms: _Optional[int] = ..., survives_restore: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., name: _Optional[str] = ..., shared: _Optional[bool] = ..., wait_ms: _Optional[int] = ..., survives_restore: _Optional[bool] = ...) -> None: ...
 
 class EnterLockResponse(_message.Message):
     __slots__ = ("header", "recorded")

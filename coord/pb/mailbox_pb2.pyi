@@ -5,7 +5,8 @@ from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -58,7 +59,7 @@ class SendMessageResponse(_message.Message):
     recipients: int
     request_id: int
     recorded: _journal_pb2.JournalEntry
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., offset: _Optional[int] = ..., duplicate: bool = ..., recipients: _Optional[int] = ..., request_id: _Optional[int] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., offset: _Optional[int] = ..., duplicate: _Optional[bool] = ..., recipients: _Optional[int] = ..., request_id: _Optional[int] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
 
 class OpenMailboxRequest(_message.Message):
     __slots__ = ("header", "mailbox")
@@ -136,7 +137,7 @@ class ReplyMessageResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     delivered: bool
     recorded: _journal_pb2.JournalEntry
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., delivered: bool = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., delivered: _Optional[bool] = ..., recorded: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
 
 class GetReplyRequest(_message.Message):
     __slots__ = ("mailbox", "request_id", "wait_ms")
@@ -210,7 +211,7 @@ class ListMailboxesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     mailboxes: _containers.RepeatedCompositeFieldContainer[MailboxInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., mailboxes: _Optional[_Iterable[_Union[MailboxInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., mailboxes: _Optional[_Iterable[_Union[MailboxInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class SetGroupMemberRequest(_message.Message):
     __slots__ = ("header", "group", "mailbox", "leave")
@@ -222,7 +223,7 @@ class SetGroupMemberRequest(_message.Message):
     group: str
     mailbox: str
     leave: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., group: _Optional[str] = ..., mailbox: _Optional[str] = ..., leave: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., group: _Optional[str] = ..., mailbox: _Optional[str] = ..., leave: _Optional[bool] = ...) -> None: ...
 
 class SetGroupMemberResponse(_message.Message):
     __slots__ = ("header", "changed")
@@ -230,7 +231,7 @@ class SetGroupMemberResponse(_message.Message):
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     changed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., changed: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., changed: _Optional[bool] = ...) -> None: ...
 
 class ListGroupMembersRequest(_message.Message):
     __slots__ = ("group",)

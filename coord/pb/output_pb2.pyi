@@ -6,7 +6,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -77,7 +78,7 @@ class FollowTask(_message.Message):
     fencing_token: int
     number: int
     follow_replaced: bool
-    def __init__(self, id: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., number: _Optional[int] = ..., follow_replaced: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., number: _Optional[int] = ..., follow_replaced: _Optional[bool] = ...) -> None: ...
 
 class FollowResponse(_message.Message):
     __slots__ = ("news",)
@@ -103,7 +104,7 @@ class TaskNews(_message.Message):
     is_unknown: bool
     is_durable: bool
     merged_into: str
-    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ..., is_unknown: bool = ..., is_durable: bool = ..., merged_into: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ..., is_unknown: _Optional[bool] = ..., is_durable: _Optional[bool] = ..., merged_into: _Optional[str] = ...) -> None: ...
 
 class TaskEnd(_message.Message):
     __slots__ = ("state", "error", "last_number")
@@ -141,7 +142,7 @@ class ReadOutputResponse(_message.Message):
     fencing_token: int
     is_running: bool
     is_complete: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., reset: bool = ..., parts: _Optional[_Iterable[_Union[OutputPart, _Mapping]]] = ..., more: bool = ..., fencing_token: _Optional[int] = ..., is_running: bool = ..., is_complete: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., reset: _Optional[bool] = ..., parts: _Optional[_Iterable[_Union[OutputPart, _Mapping]]] = ..., more: _Optional[bool] = ..., fencing_token: _Optional[int] = ..., is_running: _Optional[bool] = ..., is_complete: _Optional[bool] = ...) -> None: ...
 
 class OutputPart(_message.Message):
     __slots__ = ("fencing_token", "chunks")
@@ -171,7 +172,7 @@ class ListTreeResponse(_message.Message):
     tasks: _containers.RepeatedCompositeFieldContainer[TreeTask]
     more: bool
     is_finished: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TreeTask, _Mapping]]] = ..., more: bool = ..., is_finished: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TreeTask, _Mapping]]] = ..., more: _Optional[bool] = ..., is_finished: _Optional[bool] = ...) -> None: ...
 
 class TreeTask(_message.Message):
     __slots__ = ("task_id", "parent_task_id", "type", "fencing_token", "is_finished")
@@ -185,7 +186,7 @@ class TreeTask(_message.Message):
     type: str
     fencing_token: int
     is_finished: bool
-    def __init__(self, task_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., type: _Optional[str] = ..., fencing_token: _Optional[int] = ..., is_finished: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., type: _Optional[str] = ..., fencing_token: _Optional[int] = ..., is_finished: _Optional[bool] = ...) -> None: ...
 
 class StoredOutput(_message.Message):
     __slots__ = ("chunks", "is_last", "ids", "steps")
@@ -197,7 +198,7 @@ class StoredOutput(_message.Message):
     is_last: bool
     ids: _containers.RepeatedScalarFieldContainer[int]
     steps: _containers.RepeatedCompositeFieldContainer[StepOutput]
-    def __init__(self, chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., is_last: bool = ..., ids: _Optional[_Iterable[int]] = ..., steps: _Optional[_Iterable[_Union[StepOutput, _Mapping]]] = ...) -> None: ...
+    def __init__(self, chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., is_last: _Optional[bool] = ..., ids: _Optional[_Iterable[int]] = ..., steps: _Optional[_Iterable[_Union[StepOutput, _Mapping]]] = ...) -> None: ...
 
 class StepOutput(_message.Message):
     __slots__ = ("step", "ids")

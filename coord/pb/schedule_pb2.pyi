@@ -6,7 +6,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -98,7 +99,7 @@ class ScheduleInfo(_message.Message):
     backfill_end_unix_ms: int
     workflow_name: str
     retired_by: str
-    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: bool = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: bool = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ..., retired_by: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: _Optional[bool] = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: _Optional[bool] = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ..., retired_by: _Optional[str] = ...) -> None: ...
 
 class PutScheduleRequest(_message.Message):
     __slots__ = ("header", "name", "spec", "paused", "version", "same_as")
@@ -114,7 +115,7 @@ class PutScheduleRequest(_message.Message):
     paused: bool
     version: _deployment_pb2.AppVersion
     same_as: ScheduleSpec
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: bool = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: _Optional[bool] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ...) -> None: ...
 
 class PutScheduleResponse(_message.Message):
     __slots__ = ("header", "outcome")
@@ -160,7 +161,7 @@ class ListSchedulesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     schedules: _containers.RepeatedCompositeFieldContainer[ScheduleInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., schedules: _Optional[_Iterable[_Union[ScheduleInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., schedules: _Optional[_Iterable[_Union[ScheduleInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class PauseScheduleRequest(_message.Message):
     __slots__ = ("header", "name", "reason")
@@ -200,7 +201,7 @@ class TriggerScheduleRequest(_message.Message):
     header: _common_pb2.RequestHeader
     name: str
     force: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., force: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class TriggerScheduleResponse(_message.Message):
     __slots__ = ("header", "run_id")
@@ -222,7 +223,7 @@ class BackfillScheduleRequest(_message.Message):
     start_unix_ms: int
     end_unix_ms: int
     cancel: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., start_unix_ms: _Optional[int] = ..., end_unix_ms: _Optional[int] = ..., cancel: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., start_unix_ms: _Optional[int] = ..., end_unix_ms: _Optional[int] = ..., cancel: _Optional[bool] = ...) -> None: ...
 
 class BackfillScheduleResponse(_message.Message):
     __slots__ = ("header", "runs")
@@ -266,7 +267,7 @@ class FireScheduleRequest(_message.Message):
     due_ms: _containers.RepeatedScalarFieldContainer[int]
     next_ms: int
     problem: str
-    def __init__(self, name: _Optional[str] = ..., mod_revision: _Optional[int] = ..., backfill: bool = ..., passed_ms: _Optional[int] = ..., missed: _Optional[int] = ..., skipped: _Optional[int] = ..., due_ms: _Optional[_Iterable[int]] = ..., next_ms: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., mod_revision: _Optional[int] = ..., backfill: _Optional[bool] = ..., passed_ms: _Optional[int] = ..., missed: _Optional[int] = ..., skipped: _Optional[int] = ..., due_ms: _Optional[_Iterable[int]] = ..., next_ms: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class FireScheduleResponse(_message.Message):
     __slots__ = ()

@@ -5,7 +5,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -80,7 +81,7 @@ class Budget(_message.Message):
     monthly: bool
     time_zone: str
     hard: bool
-    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ..., monthly: bool = ..., time_zone: _Optional[str] = ..., hard: bool = ...) -> None: ...
+    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ..., monthly: _Optional[bool] = ..., time_zone: _Optional[str] = ..., hard: _Optional[bool] = ...) -> None: ...
 
 class Breaker(_message.Message):
     __slots__ = ("failures_permille", "min_calls", "open_ms", "window_ms")
@@ -228,7 +229,7 @@ class TakeLimitRequest(_message.Message):
     wait_ms: int
     for_request: bool
     itemized: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: bool = ..., itemized: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: _Optional[bool] = ..., itemized: _Optional[bool] = ...) -> None: ...
 
 class TakeLimitResponse(_message.Message):
     __slots__ = ("header", "taken")
@@ -236,7 +237,7 @@ class TakeLimitResponse(_message.Message):
     TAKEN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     taken: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., taken: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., taken: _Optional[bool] = ...) -> None: ...
 
 class ReturnLimitRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "name", "use", "outcome", "charge")
@@ -347,7 +348,7 @@ class ModelCall(_message.Message):
     request: int
     charges: _containers.ScalarMap[str, int]
     estimated_tokens: int
-    def __init__(self, number: _Optional[int] = ..., replayed: bool = ..., step: _Optional[str] = ..., model: _Optional[str] = ..., provider: _Optional[str] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ..., kind: _Optional[_Union[ModelCall.Kind, str]] = ..., request: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., estimated_tokens: _Optional[int] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., replayed: _Optional[bool] = ..., step: _Optional[str] = ..., model: _Optional[str] = ..., provider: _Optional[str] = ..., input_tokens: _Optional[int] = ..., output_tokens: _Optional[int] = ..., cache_read_tokens: _Optional[int] = ..., cache_write_tokens: _Optional[int] = ..., reasoning_tokens: _Optional[int] = ..., latency_ms: _Optional[int] = ..., nano_usd: _Optional[int] = ..., kind: _Optional[_Union[ModelCall.Kind, str]] = ..., request: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., estimated_tokens: _Optional[int] = ...) -> None: ...
 
 class ChargeRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "charges")
@@ -399,7 +400,7 @@ class LimitInfo(_message.Message):
     keys_in_use: int
     changing: bool
     resets_at_unix_ms: int
-    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: bool = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: _Optional[bool] = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class LimitKeyInfo(_message.Message):
     __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms", "budget", "overridden", "blocked", "resets_at_unix_ms")
@@ -423,7 +424,7 @@ class LimitKeyInfo(_message.Message):
     overridden: bool
     blocked: bool
     resets_at_unix_ms: int
-    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., budget: _Optional[int] = ..., overridden: bool = ..., blocked: bool = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[str] = ..., in_use: _Optional[int] = ..., spent: _Optional[int] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., budget: _Optional[int] = ..., overridden: _Optional[bool] = ..., blocked: _Optional[bool] = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ListLimitsRequest(_message.Message):
     __slots__ = ("name", "limit", "after_name")
@@ -443,7 +444,7 @@ class ListLimitsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     limits: _containers.RepeatedCompositeFieldContainer[LimitInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., limits: _Optional[_Iterable[_Union[LimitInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., limits: _Optional[_Iterable[_Union[LimitInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class ListLimitKeysRequest(_message.Message):
     __slots__ = ("name", "key", "limit", "after_key", "blocked")
@@ -457,7 +458,7 @@ class ListLimitKeysRequest(_message.Message):
     limit: int
     after_key: str
     blocked: bool
-    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., limit: _Optional[int] = ..., after_key: _Optional[str] = ..., blocked: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., limit: _Optional[int] = ..., after_key: _Optional[str] = ..., blocked: _Optional[bool] = ...) -> None: ...
 
 class ListLimitKeysResponse(_message.Message):
     __slots__ = ("header", "keys", "more")
@@ -467,7 +468,7 @@ class ListLimitKeysResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     keys: _containers.RepeatedCompositeFieldContainer[LimitKeyInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., keys: _Optional[_Iterable[_Union[LimitKeyInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., keys: _Optional[_Iterable[_Union[LimitKeyInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class SetWorkerRequest(_message.Message):
     __slots__ = ("header", "types", "labels", "resources", "slots", "version")
@@ -513,7 +514,7 @@ class DrainWorkerRequest(_message.Message):
     header: _common_pb2.RequestHeader
     session_id: int
     draining: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., draining: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., draining: _Optional[bool] = ...) -> None: ...
 
 class DrainWorkerResponse(_message.Message):
     __slots__ = ("header",)
@@ -562,7 +563,7 @@ class WorkerInfo(_message.Message):
     stuck_task_ids: _containers.RepeatedScalarFieldContainer[str]
     draining: bool
     load: _session_pb2.WorkerLoad
-    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: bool = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
+    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: _Optional[bool] = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
 
 class ListWorkersRequest(_message.Message):
     __slots__ = ("limit", "after_session_id")
@@ -580,7 +581,7 @@ class ListWorkersResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workers: _containers.RepeatedCompositeFieldContainer[WorkerInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class Blocker(_message.Message):
     __slots__ = ("kind", "name", "since_ms", "unblocks_when", "reason")

@@ -8,7 +8,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 from coord.pb.task_spec_pb2 import Parent as Parent
 from coord.pb.task_spec_pb2 import Child as Child
 from coord.pb.task_spec_pb2 import Relatives as Relatives
@@ -123,7 +124,7 @@ class SubmitRequest(_message.Message):
     acks: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.CommittedAck]
     readings: _containers.RepeatedCompositeFieldContainer[_task_type_pb2.PayloadReading]
     receipt: _common_pb2.Receipt
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ..., traces: _Optional[_Iterable[_Union[_common_pb2.TraceContext, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[_workflow_pb2.CommittedAck, _Mapping]]] = ..., readings: _Optional[_Iterable[_Union[_task_type_pb2.PayloadReading, _Mapping]]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ..., traces: _Optional[_Iterable[_Union[_common_pb2.TraceContext, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[_workflow_pb2.CommittedAck, _Mapping]]] = ..., readings: _Optional[_Iterable[_Union[_task_type_pb2.PayloadReading, _Mapping]]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")
@@ -133,7 +134,7 @@ class SubmittedTask(_message.Message):
     task_id: str
     revision: int
     existed: bool
-    def __init__(self, task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
 
 class SubmitResponse(_message.Message):
     __slots__ = ("header", "tasks")
@@ -287,7 +288,7 @@ class ClaimedTask(_message.Message):
     has_retry_policy: bool
     queued_ms: int
     submitted_unix_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: bool = ..., hedged: bool = ..., has_hard_budgets: bool = ..., release: _Optional[str] = ..., is_behind: bool = ..., release_problem: _Optional[str] = ..., is_bound: bool = ..., under_lock: bool = ..., has_retry_policy: bool = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: _Optional[bool] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: _Optional[bool] = ..., hedged: _Optional[bool] = ..., has_hard_budgets: _Optional[bool] = ..., release: _Optional[str] = ..., is_behind: _Optional[bool] = ..., release_problem: _Optional[str] = ..., is_bound: _Optional[bool] = ..., under_lock: _Optional[bool] = ..., has_retry_policy: _Optional[bool] = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")
@@ -335,7 +336,7 @@ class ItemResult(_message.Message):
     grace_ms: int
     ending_reason: str
     paused: bool
-    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., revision: _Optional[int] = ..., grace_ms: _Optional[int] = ..., ending_reason: _Optional[str] = ..., paused: bool = ...) -> None: ...
+    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., revision: _Optional[int] = ..., grace_ms: _Optional[int] = ..., ending_reason: _Optional[str] = ..., paused: _Optional[bool] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
     __slots__ = ("header", "results")
@@ -407,7 +408,7 @@ class FailItem(_message.Message):
     charges: _containers.ScalarMap[str, int]
     fault: bool
     error_class: ErrorClass
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., error: _Optional[str] = ..., retryable: bool = ..., retry_after_ms: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., fault: bool = ..., error_class: _Optional[_Union[ErrorClass, str]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., error: _Optional[str] = ..., retryable: _Optional[bool] = ..., retry_after_ms: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., fault: _Optional[bool] = ..., error_class: _Optional[_Union[ErrorClass, str]] = ...) -> None: ...
 
 class FailRequest(_message.Message):
     __slots__ = ("header", "items")
@@ -562,7 +563,7 @@ class TaskInfo(_message.Message):
     withheld: _containers.RepeatedScalarFieldContainer[str]
     preview: bytes
     awaited: _containers.RepeatedCompositeFieldContainer[Awaited]
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., return_cause: _Optional[str] = ..., error_cause: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., paused_by: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ..., preview: _Optional[bytes] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ..., cached_from: _Optional[str] = ..., not_cached: _Optional[str] = ..., merged_into: _Optional[str] = ..., parked: _Optional[str] = ..., return_cause: _Optional[str] = ..., error_cause: _Optional[str] = ..., release: _Optional[str] = ..., stop_error: _Optional[str] = ..., paused_by: _Optional[str] = ..., claim: _Optional[_Union[ClaimedTask, _Mapping]] = ..., no_claim: _Optional[str] = ..., withheld: _Optional[_Iterable[str]] = ..., preview: _Optional[bytes] = ..., awaited: _Optional[_Iterable[_Union[Awaited, _Mapping]]] = ...) -> None: ...
 
 class Awaited(_message.Message):
     __slots__ = ("kind", "name", "task_id")
@@ -584,7 +585,7 @@ class GetTaskRequest(_message.Message):
     omit_payload: bool
     accept_pointers: bool
     with_claim: bool
-    def __init__(self, task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ..., with_claim: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ..., with_claim: _Optional[bool] = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
     __slots__ = ("header", "task")
@@ -628,7 +629,7 @@ class WaitTasksRequest(_message.Message):
     shared: bool
     follow_replaced: bool
     accept_pointers: bool
-    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ..., shared: bool = ..., follow_replaced: bool = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: _Optional[bool] = ..., until_any: _Optional[bool] = ..., shared: _Optional[bool] = ..., follow_replaced: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class WaitTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "all_done", "unknown_task_ids", "shared", "unshared_task_ids")
@@ -644,7 +645,7 @@ class WaitTasksResponse(_message.Message):
     unknown_task_ids: _containers.RepeatedScalarFieldContainer[str]
     shared: bool
     unshared_task_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: bool = ..., unknown_task_ids: _Optional[_Iterable[str]] = ..., shared: bool = ..., unshared_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: _Optional[bool] = ..., unknown_task_ids: _Optional[_Iterable[str]] = ..., shared: _Optional[bool] = ..., unshared_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload", "accept_pointers", "search", "with_claim", "roots")
@@ -666,7 +667,7 @@ class ListTasksRequest(_message.Message):
     search: TaskSearch
     with_claim: bool
     roots: bool
-    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: bool = ..., roots: bool = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: _Optional[bool] = ..., roots: _Optional[bool] = ...) -> None: ...
 
 class TaskSearch(_message.Message):
     __slots__ = ("type", "labels", "error", "since_unix_ms", "parked", "tried", "release", "cleanups_waited_ms", "summarize")
@@ -695,7 +696,7 @@ class TaskSearch(_message.Message):
     release: str
     cleanups_waited_ms: int
     summarize: bool
-    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: bool = ..., tried: bool = ..., release: _Optional[str] = ..., cleanups_waited_ms: _Optional[int] = ..., summarize: bool = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: _Optional[bool] = ..., tried: _Optional[bool] = ..., release: _Optional[str] = ..., cleanups_waited_ms: _Optional[int] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "more", "next_task_id", "roots")
@@ -709,7 +710,7 @@ class ListTasksResponse(_message.Message):
     more: bool
     next_task_id: str
     roots: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: bool = ..., next_task_id: _Optional[str] = ..., roots: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: _Optional[bool] = ..., next_task_id: _Optional[str] = ..., roots: _Optional[bool] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "reason", "follow_replaced")
@@ -721,7 +722,7 @@ class CancelTaskRequest(_message.Message):
     task_id: str
     reason: str
     follow_replaced: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., reason: _Optional[str] = ..., follow_replaced: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., reason: _Optional[str] = ..., follow_replaced: _Optional[bool] = ...) -> None: ...
 
 class CancelTaskResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -739,7 +740,7 @@ class PauseTaskRequest(_message.Message):
     header: _common_pb2.RequestHeader
     task_id: str
     resume: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., resume: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., resume: _Optional[bool] = ...) -> None: ...
 
 class PauseTaskResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -915,7 +916,7 @@ class QueueInfo(_message.Message):
     events_topic: str
     events_dropped_total: int
     events_drop_reason: str
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: bool = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: bool = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ..., cached_results: _Optional[int] = ..., cache_hits_total: _Optional[int] = ..., cache_misses_total: _Optional[int] = ..., evictable_tasks: _Optional[int] = ..., evictable_bytes: _Optional[int] = ..., events_topic: _Optional[str] = ..., events_dropped_total: _Optional[int] = ..., events_drop_reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., paused: _Optional[bool] = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: _Optional[bool] = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: _Optional[bool] = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ..., cached_results: _Optional[int] = ..., cache_hits_total: _Optional[int] = ..., cache_misses_total: _Optional[int] = ..., evictable_tasks: _Optional[int] = ..., evictable_bytes: _Optional[int] = ..., events_topic: _Optional[str] = ..., events_dropped_total: _Optional[int] = ..., events_drop_reason: _Optional[str] = ...) -> None: ...
 
 class ClearCacheRequest(_message.Message):
     __slots__ = ("header", "queue", "type", "payload")
@@ -937,7 +938,7 @@ class ClearCacheResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     removed: int
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., removed: _Optional[int] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., removed: _Optional[int] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("queue", "limit", "after_queue")
@@ -957,7 +958,7 @@ class ListQueuesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     queues: _containers.RepeatedCompositeFieldContainer[QueueInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class QueueStatsRequest(_message.Message):
     __slots__ = ("queue",)
@@ -995,7 +996,7 @@ class QueueStatsResponse(_message.Message):
     wanted_slots: int
     wanted_workers: int
     only_parked: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queue: _Optional[str] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., backlog_age_ms: _Optional[int] = ..., started: _Optional[int] = ..., start_p50_ms: _Optional[int] = ..., start_p99_ms: _Optional[int] = ..., window_ms: _Optional[int] = ..., workers: _Optional[int] = ..., slots: _Optional[int] = ..., wanted_slots: _Optional[int] = ..., wanted_workers: _Optional[int] = ..., only_parked: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queue: _Optional[str] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., backlog_age_ms: _Optional[int] = ..., started: _Optional[int] = ..., start_p50_ms: _Optional[int] = ..., start_p99_ms: _Optional[int] = ..., window_ms: _Optional[int] = ..., workers: _Optional[int] = ..., slots: _Optional[int] = ..., wanted_slots: _Optional[int] = ..., wanted_workers: _Optional[int] = ..., only_parked: _Optional[bool] = ...) -> None: ...
 
 class PauseQueueRequest(_message.Message):
     __slots__ = ("header", "queue", "paused")
@@ -1005,7 +1006,7 @@ class PauseQueueRequest(_message.Message):
     header: _common_pb2.RequestHeader
     queue: str
     paused: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., paused: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., paused: _Optional[bool] = ...) -> None: ...
 
 class PauseQueueResponse(_message.Message):
     __slots__ = ("header",)
@@ -1068,7 +1069,7 @@ class DeleteQueueRequest(_message.Message):
     queue: str
     force: bool
     limit: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., force: bool = ..., limit: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., force: _Optional[bool] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class DeleteQueueResponse(_message.Message):
     __slots__ = ("header", "deleted", "remaining", "revision")

@@ -5,27 +5,8 @@ import warnings
 
 from coord.pb import task_pb2 as coord_dot_v1_dot_task__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
-GRPC_VERSION = grpc.__version__
-_version_not_supported = False
 
-try:
-    from grpc._utilities import first_version_is_lower
-    _version_not_supported = first_version_is_lower(GRPC_VERSION, GRPC_GENERATED_VERSION)
-except ImportError:
-    _version_not_supported = True
-
-if _version_not_supported:
-    raise RuntimeError(
-        f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in coord/v1/task_pb2_grpc.py depends on'
-        + f' grpcio>={GRPC_GENERATED_VERSION}.'
-        + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
-        + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-    )
-
-
-class TasksStub(object):
+class TasksStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -146,7 +127,7 @@ class TasksStub(object):
                 _registered_method=True)
 
 
-class TasksServicer(object):
+class TasksServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Submit(self, request, context):
@@ -425,7 +406,7 @@ def add_TasksServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Tasks(object):
+class Tasks:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

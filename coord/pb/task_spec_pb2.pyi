@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -43,7 +44,7 @@ class Parent(_message.Message):
     cleanup: bool
     awaited: bool
     lock_blocks: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ..., cleanup: bool = ..., awaited: bool = ..., lock_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: _Optional[bool] = ..., hedged: _Optional[bool] = ..., cleanup: _Optional[bool] = ..., awaited: _Optional[bool] = ..., lock_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Child(_message.Message):
     __slots__ = ("id", "is_workflow", "state", "finished", "cleanup")
@@ -57,7 +58,7 @@ class Child(_message.Message):
     state: str
     finished: bool
     cleanup: bool
-    def __init__(self, id: _Optional[str] = ..., is_workflow: bool = ..., state: _Optional[str] = ..., finished: bool = ..., cleanup: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., is_workflow: _Optional[bool] = ..., state: _Optional[str] = ..., finished: _Optional[bool] = ..., cleanup: _Optional[bool] = ...) -> None: ...
 
 class Relatives(_message.Message):
     __slots__ = ("parent_task_id", "child_count", "children")

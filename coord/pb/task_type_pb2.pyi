@@ -3,7 +3,8 @@ from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -17,7 +18,7 @@ class TaskParameter(_message.Message):
     required: bool
     keyword_only: bool
     list_depth: int
-    def __init__(self, name: _Optional[str] = ..., required: bool = ..., keyword_only: bool = ..., list_depth: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., required: _Optional[bool] = ..., keyword_only: _Optional[bool] = ..., list_depth: _Optional[int] = ...) -> None: ...
 
 class ArgumentStep(_message.Message):
     __slots__ = ("names", "fallback")
@@ -44,7 +45,7 @@ class ArgumentOption(_message.Message):
     path: _containers.RepeatedCompositeFieldContainer[ArgumentStep]
     is_uuid: bool
     spellings: _containers.ScalarMap[str, str]
-    def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: bool = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: _Optional[bool] = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TaskType(_message.Message):
     __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition")
@@ -70,7 +71,7 @@ class TaskType(_message.Message):
     rate_limit: str
     unlisted: bool
     definition: str
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: bool = ..., definition: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
     __slots__ = ("header", "queue", "version", "fingerprint", "types", "code")
@@ -110,7 +111,7 @@ class DeclareTaskTypesResponse(_message.Message):
     known: bool
     conflicts: _containers.RepeatedCompositeFieldContainer[TaskTypeConflict]
     recheck_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., declared: bool = ..., earlier_task_ids: _Optional[_Iterable[str]] = ..., known: bool = ..., conflicts: _Optional[_Iterable[_Union[TaskTypeConflict, _Mapping]]] = ..., recheck_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., declared: _Optional[bool] = ..., earlier_task_ids: _Optional[_Iterable[str]] = ..., known: _Optional[bool] = ..., conflicts: _Optional[_Iterable[_Union[TaskTypeConflict, _Mapping]]] = ..., recheck_ms: _Optional[int] = ...) -> None: ...
 
 class TaskTypeInfo(_message.Message):
     __slots__ = ("queue", "version", "type", "workers", "current", "conflicts")
@@ -126,7 +127,7 @@ class TaskTypeInfo(_message.Message):
     workers: int
     current: bool
     conflicts: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, queue: _Optional[str] = ..., version: _Optional[str] = ..., type: _Optional[_Union[TaskType, _Mapping]] = ..., workers: _Optional[int] = ..., current: bool = ..., conflicts: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., version: _Optional[str] = ..., type: _Optional[_Union[TaskType, _Mapping]] = ..., workers: _Optional[int] = ..., current: _Optional[bool] = ..., conflicts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTaskTypesRequest(_message.Message):
     __slots__ = ("header", "queue", "limit", "after_queue", "after_name", "after_version")
@@ -152,7 +153,7 @@ class ListTaskTypesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     types: _containers.RepeatedCompositeFieldContainer[TaskTypeInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., types: _Optional[_Iterable[_Union[TaskTypeInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., types: _Optional[_Iterable[_Union[TaskTypeInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class PayloadReading(_message.Message):
     __slots__ = ("index", "binding", "values")

@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -36,7 +37,7 @@ class TopicSettings(_message.Message):
     drop_acknowledged: bool
     dedupe_ms: int
     expire_after_ms: int
-    def __init__(self, max_age_ms: _Optional[int] = ..., max_messages: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reject_when_full: bool = ..., drop_acknowledged: bool = ..., dedupe_ms: _Optional[int] = ..., expire_after_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, max_age_ms: _Optional[int] = ..., max_messages: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reject_when_full: _Optional[bool] = ..., drop_acknowledged: _Optional[bool] = ..., dedupe_ms: _Optional[int] = ..., expire_after_ms: _Optional[int] = ...) -> None: ...
 
 class SubscriptionSettings(_message.Message):
     __slots__ = ("ack_wait_ms", "max_deliveries", "backoff_ms", "max_backoff_ms", "max_pending", "ordered", "dead_letter_ms")
@@ -54,7 +55,7 @@ class SubscriptionSettings(_message.Message):
     max_pending: int
     ordered: bool
     dead_letter_ms: int
-    def __init__(self, ack_wait_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., max_backoff_ms: _Optional[int] = ..., max_pending: _Optional[int] = ..., ordered: bool = ..., dead_letter_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, ack_wait_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., max_backoff_ms: _Optional[int] = ..., max_pending: _Optional[int] = ..., ordered: _Optional[bool] = ..., dead_letter_ms: _Optional[int] = ...) -> None: ...
 
 class TopicInfo(_message.Message):
     __slots__ = ("name", "topic_id", "settings", "first_offset", "last_offset", "messages", "size_bytes", "created_unix_ms", "subscriptions", "subscription_count")
@@ -147,7 +148,7 @@ class PutTopicResponse(_message.Message):
     CREATED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     created: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
     __slots__ = ("header", "topic")
@@ -163,7 +164,7 @@ class DeleteTopicResponse(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     deleted: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: _Optional[bool] = ...) -> None: ...
 
 class GetTopicRequest(_message.Message):
     __slots__ = ("topic",)
@@ -197,7 +198,7 @@ class ListTopicsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     topics: _containers.RepeatedCompositeFieldContainer[TopicInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class NewMessage(_message.Message):
     __slots__ = ("topic", "value", "key", "message_id", "headers", "expected_offset", "must_exist")
@@ -222,7 +223,7 @@ class NewMessage(_message.Message):
     headers: _containers.ScalarMap[str, str]
     expected_offset: int
     must_exist: bool
-    def __init__(self, topic: _Optional[str] = ..., value: _Optional[bytes] = ..., key: _Optional[str] = ..., message_id: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., expected_offset: _Optional[int] = ..., must_exist: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., value: _Optional[bytes] = ..., key: _Optional[str] = ..., message_id: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., expected_offset: _Optional[int] = ..., must_exist: _Optional[bool] = ...) -> None: ...
 
 class PublishRequest(_message.Message):
     __slots__ = ("header", "messages")
@@ -260,7 +261,7 @@ class ReadTopicRequest(_message.Message):
     topic_id: int
     omit_values: bool
     accept_pointers: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., from_end: bool = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., topic_id: _Optional[int] = ..., omit_values: bool = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., from_end: _Optional[bool] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class ReadTopicResponse(_message.Message):
     __slots__ = ("header", "messages", "next_offset", "topic_id", "more")
@@ -274,7 +275,7 @@ class ReadTopicResponse(_message.Message):
     next_offset: int
     topic_id: int
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., messages: _Optional[_Iterable[_Union[TopicMessage, _Mapping]]] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., messages: _Optional[_Iterable[_Union[TopicMessage, _Mapping]]] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class SubscribeRequest(_message.Message):
     __slots__ = ("header", "topic", "subscription", "settings", "offset", "from_end")
@@ -290,7 +291,7 @@ class SubscribeRequest(_message.Message):
     settings: SubscriptionSettings
     offset: int
     from_end: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., offset: _Optional[int] = ..., from_end: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., offset: _Optional[int] = ..., from_end: _Optional[bool] = ...) -> None: ...
 
 class SubscribeResponse(_message.Message):
     __slots__ = ("header", "created")
@@ -298,7 +299,7 @@ class SubscribeResponse(_message.Message):
     CREATED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     created: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class UnsubscribeRequest(_message.Message):
     __slots__ = ("header", "topic", "subscription")
@@ -316,7 +317,7 @@ class UnsubscribeResponse(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     deleted: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deleted: _Optional[bool] = ...) -> None: ...
 
 class Ack(_message.Message):
     __slots__ = ("offset", "token", "kind", "delay_ms", "error")
@@ -348,7 +349,7 @@ class FetchRequest(_message.Message):
     wait_ms: int
     acks: _containers.RepeatedCompositeFieldContainer[Ack]
     accept_pointers: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[Ack, _Mapping]]] = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[Ack, _Mapping]]] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class Delivery(_message.Message):
     __slots__ = ("message", "attempt")
@@ -372,7 +373,7 @@ class FetchResponse(_message.Message):
     ack_wait_ms: int
     more: bool
     stale: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., token: _Optional[int] = ..., ack_wait_ms: _Optional[int] = ..., more: bool = ..., stale: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., token: _Optional[int] = ..., ack_wait_ms: _Optional[int] = ..., more: _Optional[bool] = ..., stale: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class AcknowledgeRequest(_message.Message):
     __slots__ = ("header", "topic", "subscription", "acks")
@@ -418,7 +419,7 @@ class ListDeadLettersRequest(_message.Message):
     after_offset: int
     omit_values: bool
     accept_pointers: bool
-    def __init__(self, topic: _Optional[str] = ..., subscription: _Optional[str] = ..., limit: _Optional[int] = ..., after_offset: _Optional[int] = ..., omit_values: bool = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., subscription: _Optional[str] = ..., limit: _Optional[int] = ..., after_offset: _Optional[int] = ..., omit_values: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class ListDeadLettersResponse(_message.Message):
     __slots__ = ("header", "dead_letters", "more")
@@ -428,7 +429,7 @@ class ListDeadLettersResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     dead_letters: _containers.RepeatedCompositeFieldContainer[DeadLetter]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., dead_letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., dead_letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class RedriveMessagesRequest(_message.Message):
     __slots__ = ("header", "topic", "subscription", "offsets", "after_offset", "discard", "repeat_effects")
@@ -446,7 +447,7 @@ class RedriveMessagesRequest(_message.Message):
     after_offset: int
     discard: bool
     repeat_effects: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: bool = ..., repeat_effects: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: _Optional[bool] = ..., repeat_effects: _Optional[bool] = ...) -> None: ...
 
 class RedriveMessagesResponse(_message.Message):
     __slots__ = ("header", "affected", "next_after_offset")

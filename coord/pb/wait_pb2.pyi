@@ -3,7 +3,8 @@ from coord.pb import journal_pb2 as _journal_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -25,7 +26,7 @@ class SuspendRequest(_message.Message):
     timeout_ms: int
     keep_concurrency: bool
     journal_length: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: bool = ..., journal_length: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ..., journal_length: _Optional[int] = ...) -> None: ...
 
 class SuspendResponse(_message.Message):
     __slots__ = ("header", "ended")
@@ -51,7 +52,7 @@ class SignalRequest(_message.Message):
     signal_id: str
     receipt: _common_pb2.Receipt
     follow_replaced: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., signal_id: _Optional[str] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ..., follow_replaced: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., signal_id: _Optional[str] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ..., follow_replaced: _Optional[bool] = ...) -> None: ...
 
 class SignalResponse(_message.Message):
     __slots__ = ("header", "known", "woken")
@@ -61,7 +62,7 @@ class SignalResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     known: bool
     woken: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., known: bool = ..., woken: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., known: _Optional[bool] = ..., woken: _Optional[bool] = ...) -> None: ...
 
 class RequestApprovalRequest(_message.Message):
     __slots__ = ("header", "call", "name", "content", "summary", "roles", "timeout_ms")
@@ -97,7 +98,7 @@ class WithdrawApprovalRequest(_message.Message):
     header: _common_pb2.RequestHeader
     call: _journal_pb2.JournalCall
     reopen: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., reopen: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., reopen: _Optional[bool] = ...) -> None: ...
 
 class WithdrawApprovalResponse(_message.Message):
     __slots__ = ("header",)
@@ -121,7 +122,7 @@ class DecideApprovalRequest(_message.Message):
     request_id: int
     by: str
     reason: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., approve: bool = ..., request_id: _Optional[int] = ..., by: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., approve: _Optional[bool] = ..., request_id: _Optional[int] = ..., by: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class DecideApprovalResponse(_message.Message):
     __slots__ = ("header", "request_id")
@@ -145,7 +146,7 @@ class ListTaskApprovalsRequest(_message.Message):
     limit: int
     next_revision: int
     next_entry: int
-    def __init__(self, task_id: _Optional[str] = ..., type: _Optional[str] = ..., decidable: bool = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., type: _Optional[str] = ..., decidable: _Optional[bool] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...
 
 class TaskApproval(_message.Message):
     __slots__ = ("task_id", "queue", "type", "name", "request_id", "entry", "summary", "since_unix_ms", "due_unix_ms", "roles", "cannot_decide")

@@ -7,7 +7,8 @@ from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -37,7 +38,7 @@ class WorkerMessage(_message.Message):
     emit: _output_pb2.EmitRequest
     keep_alive: bool
     load: _session_pb2.WorkerLoad
-    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., clock_ms: _Optional[int] = ..., free_slots: _Optional[int] = ..., claim_sequences: _Optional[_Iterable[int]] = ..., stop: bool = ..., heartbeat: _Optional[_Union[_task_pb2.HeartbeatRequest, _Mapping]] = ..., complete: _Optional[_Union[_task_pb2.CompleteRequest, _Mapping]] = ..., fail: _Optional[_Union[_task_pb2.FailRequest, _Mapping]] = ..., release: _Optional[_Union[_task_pb2.ReleaseRequest, _Mapping]] = ..., emit: _Optional[_Union[_output_pb2.EmitRequest, _Mapping]] = ..., keep_alive: bool = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., clock_ms: _Optional[int] = ..., free_slots: _Optional[int] = ..., claim_sequences: _Optional[_Iterable[int]] = ..., stop: _Optional[bool] = ..., heartbeat: _Optional[_Union[_task_pb2.HeartbeatRequest, _Mapping]] = ..., complete: _Optional[_Union[_task_pb2.CompleteRequest, _Mapping]] = ..., fail: _Optional[_Union[_task_pb2.FailRequest, _Mapping]] = ..., release: _Optional[_Union[_task_pb2.ReleaseRequest, _Mapping]] = ..., emit: _Optional[_Union[_output_pb2.EmitRequest, _Mapping]] = ..., keep_alive: _Optional[bool] = ..., load: _Optional[_Union[_session_pb2.WorkerLoad, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
     __slots__ = ("session_id", "queues", "lease_ttl_ms", "worker", "held", "journal_format", "journal_dialect")
@@ -95,7 +96,7 @@ class ServerMessage(_message.Message):
     sessions: int
     on_hold: bool
     pauses: _containers.RepeatedCompositeFieldContainer[LeasePause]
-    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: bool = ..., closing: bool = ..., leader_address: _Optional[str] = ..., welcome: bool = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: bool = ..., pauses: _Optional[_Iterable[_Union[LeasePause, _Mapping]]] = ...) -> None: ...
+    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: _Optional[bool] = ..., closing: _Optional[bool] = ..., leader_address: _Optional[str] = ..., welcome: _Optional[bool] = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: _Optional[bool] = ..., pauses: _Optional[_Iterable[_Union[LeasePause, _Mapping]]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
     __slots__ = ("sequence", "results", "failure")
@@ -159,4 +160,4 @@ class LeasePause(_message.Message):
     task_id: str
     fencing_token: int
     paused: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., paused: bool = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., paused: _Optional[bool] = ...) -> None: ...

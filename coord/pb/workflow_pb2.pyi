@@ -7,7 +7,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -126,7 +127,7 @@ class FactValue(_message.Message):
     number: int
     flag: bool
     real: float
-    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: bool = ..., real: _Optional[float] = ...) -> None: ...
+    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: _Optional[bool] = ..., real: _Optional[float] = ...) -> None: ...
 
 class Edge(_message.Message):
     __slots__ = ("node", "on")
@@ -185,7 +186,7 @@ class ApprovalNode(_message.Message):
     answer_schema: bytes
     starter_may_decide: bool
     question: str
-    def __init__(self, roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ..., answer_schema: _Optional[bytes] = ..., starter_may_decide: bool = ..., question: _Optional[str] = ...) -> None: ...
+    def __init__(self, roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ..., answer_schema: _Optional[bytes] = ..., starter_may_decide: _Optional[bool] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WaitNode(_message.Message):
     __slots__ = ("signals", "all", "timeout_ms", "on_timeout")
@@ -197,7 +198,7 @@ class WaitNode(_message.Message):
     all: bool
     timeout_ms: int
     on_timeout: OnTimeout
-    def __init__(self, signals: _Optional[_Iterable[str]] = ..., all: bool = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ...) -> None: ...
+    def __init__(self, signals: _Optional[_Iterable[str]] = ..., all: _Optional[bool] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ...) -> None: ...
 
 class ChildNode(_message.Message):
     __slots__ = ("digest", "abandon", "limits")
@@ -214,7 +215,7 @@ class ChildNode(_message.Message):
     digest: str
     abandon: bool
     limits: _containers.ScalarMap[str, int]
-    def __init__(self, digest: _Optional[str] = ..., abandon: bool = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    def __init__(self, digest: _Optional[str] = ..., abandon: _Optional[bool] = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class MapList(_message.Message):
     __slots__ = ("items_of", "node", "input", "value", "flatten", "field")
@@ -246,7 +247,7 @@ class MapSpec(_message.Message):
     tolerate_permille: int
     batch: int
     finish_all: bool
-    def __init__(self, over: _Optional[str] = ..., lists: _Optional[_Iterable[_Union[MapList, _Mapping]]] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: bool = ...) -> None: ...
+    def __init__(self, over: _Optional[str] = ..., lists: _Optional[_Iterable[_Union[MapList, _Mapping]]] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: _Optional[bool] = ...) -> None: ...
 
 class LoopSpec(_message.Message):
     __slots__ = ("until", "max_iterations")
@@ -276,7 +277,7 @@ class Argument(_message.Message):
     field: str
     in_list: bool
     list_index: int
-    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: bool = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: bool = ..., list_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: _Optional[bool] = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: _Optional[bool] = ..., list_index: _Optional[int] = ...) -> None: ...
 
 class NodeSpec(_message.Message):
     __slots__ = ("name", "after", "join", "when", "args", "input", "task", "approve", "wait", "workflow", "map", "loop", "compensate", "computed")
@@ -352,7 +353,7 @@ class WorkflowDefinition(_message.Message):
     on_exit: TaskNode
     keep_children: bool
     keys: WorkflowKeys
-    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: bool = ..., keys: _Optional[_Union[WorkflowKeys, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: _Optional[bool] = ..., keys: _Optional[_Union[WorkflowKeys, _Mapping]] = ...) -> None: ...
 
 class MapItem(_message.Message):
     __slots__ = ("payload", "fairness_key", "limits")
@@ -414,7 +415,7 @@ class Commit(_message.Message):
     items_in_result: bool
     messages: _containers.RepeatedCompositeFieldContainer[_topic_pb2.NewMessage]
     acks: _containers.RepeatedCompositeFieldContainer[CommittedAck]
-    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: bool = ..., messages: _Optional[_Iterable[_Union[_topic_pb2.NewMessage, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[CommittedAck, _Mapping]]] = ...) -> None: ...
+    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: _Optional[bool] = ..., messages: _Optional[_Iterable[_Union[_topic_pb2.NewMessage, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[CommittedAck, _Mapping]]] = ...) -> None: ...
 
 class CommittedAck(_message.Message):
     __slots__ = ("topic", "subscription", "offset", "token")
@@ -440,7 +441,7 @@ class NodeInput(_message.Message):
     results: _containers.RepeatedCompositeFieldContainer[NodeResult]
     left_out: bool
     is_list: bool
-    def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: bool = ..., is_list: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: _Optional[bool] = ..., is_list: _Optional[bool] = ...) -> None: ...
 
 class WorkflowPart(_message.Message):
     __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler", "items_wanted", "warnings")
@@ -472,7 +473,7 @@ class WorkflowPart(_message.Message):
     is_handler: bool
     items_wanted: bool
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: bool = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: bool = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: bool = ..., items_wanted: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ..., items_wanted: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
     __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")
@@ -489,7 +490,7 @@ class WorkflowNode(_message.Message):
         VALUE_FIELD_NUMBER: _ClassVar[int]
         key: str
         value: bool
-        def __init__(self, key: _Optional[str] = ..., value: bool = ...) -> None: ...
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bool] = ...) -> None: ...
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
@@ -605,7 +606,7 @@ class WorkflowInfo(_message.Message):
     resumes: int
     stuck: str
     trace_id: str
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: bool = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: bool = ..., blocks_key: bool = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ..., trace_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")
@@ -671,7 +672,7 @@ class ListDefinitionsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     definitions: _containers.RepeatedCompositeFieldContainer[DefinitionInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., definitions: _Optional[_Iterable[_Union[DefinitionInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., definitions: _Optional[_Iterable[_Union[DefinitionInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class DeleteDefinitionRequest(_message.Message):
     __slots__ = ("header", "digest")
@@ -728,7 +729,7 @@ class StartWorkflowResponse(_message.Message):
     existed: bool
     warning: str
     create_revision: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: bool = ..., warning: _Optional[str] = ..., create_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: _Optional[bool] = ..., warning: _Optional[str] = ..., create_revision: _Optional[int] = ...) -> None: ...
 
 class GetWorkflowRequest(_message.Message):
     __slots__ = ("id", "without_nodes", "after_node", "limit", "accept_pointers")
@@ -742,7 +743,7 @@ class GetWorkflowRequest(_message.Message):
     after_node: str
     limit: int
     accept_pointers: bool
-    def __init__(self, id: _Optional[str] = ..., without_nodes: bool = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., without_nodes: _Optional[bool] = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class GetWorkflowResponse(_message.Message):
     __slots__ = ("header", "workflow", "more_nodes")
@@ -752,7 +753,7 @@ class GetWorkflowResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workflow: WorkflowInfo
     more_nodes: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: _Optional[bool] = ...) -> None: ...
 
 class WaitWorkflowRequest(_message.Message):
     __slots__ = ("id", "after_revision", "wait_ms", "without_nodes", "for_handlers", "accept_pointers")
@@ -768,7 +769,7 @@ class WaitWorkflowRequest(_message.Message):
     without_nodes: bool
     for_handlers: bool
     accept_pointers: bool
-    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: bool = ..., for_handlers: bool = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: _Optional[bool] = ..., for_handlers: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class FactRange(_message.Message):
     __slots__ = ("low", "high")
@@ -816,7 +817,7 @@ class ListWorkflowsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workflows: _containers.RepeatedCompositeFieldContainer[WorkflowInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class NodeResultsRequest(_message.Message):
     __slots__ = ("id", "node", "first", "limit", "task_id", "fencing_token", "accept_pointers")
@@ -834,7 +835,7 @@ class NodeResultsRequest(_message.Message):
     task_id: str
     fencing_token: int
     accept_pointers: bool
-    def __init__(self, id: _Optional[str] = ..., node: _Optional[str] = ..., first: _Optional[int] = ..., limit: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., accept_pointers: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., node: _Optional[str] = ..., first: _Optional[int] = ..., limit: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class NodeResult(_message.Message):
     __slots__ = ("index", "result")
@@ -852,7 +853,7 @@ class NodeResultsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     results: _containers.RepeatedCompositeFieldContainer[NodeResult]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class WorkflowEvent(_message.Message):
     __slots__ = ("number", "revision", "unix_ms", "kind", "node", "actor", "token", "detail")
@@ -892,7 +893,7 @@ class HistoryResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     events: _containers.RepeatedCompositeFieldContainer[WorkflowEvent]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., events: _Optional[_Iterable[_Union[WorkflowEvent, _Mapping]]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., events: _Optional[_Iterable[_Union[WorkflowEvent, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class ExplainWorkflowRequest(_message.Message):
     __slots__ = ("id",)
@@ -946,7 +947,7 @@ class SignalWorkflowResponse(_message.Message):
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., existed: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., existed: _Optional[bool] = ...) -> None: ...
 
 class DecideRequest(_message.Message):
     __slots__ = ("header", "id", "node", "approve", "answer", "by")
@@ -962,7 +963,7 @@ class DecideRequest(_message.Message):
     approve: bool
     answer: bytes
     by: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: bool = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: _Optional[bool] = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ...) -> None: ...
 
 class DecideResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -1085,7 +1086,7 @@ class SupplyValuesRequest(_message.Message):
     values: _containers.RepeatedScalarFieldContainer[bytes]
     task: int
     is_lost: bool
-    def __init__(self, workflow: _Optional[int] = ..., kind: _Optional[int] = ..., node: _Optional[int] = ..., at: _Optional[int] = ..., values: _Optional[_Iterable[bytes]] = ..., task: _Optional[int] = ..., is_lost: bool = ...) -> None: ...
+    def __init__(self, workflow: _Optional[int] = ..., kind: _Optional[int] = ..., node: _Optional[int] = ..., at: _Optional[int] = ..., values: _Optional[_Iterable[bytes]] = ..., task: _Optional[int] = ..., is_lost: _Optional[bool] = ...) -> None: ...
 
 class SupplyValuesResponse(_message.Message):
     __slots__ = ()
@@ -1105,7 +1106,7 @@ class ListApprovalsRequest(_message.Message):
     next_place: int
     decidable: bool
     workflow_id: str
-    def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., decidable: bool = ..., workflow_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., decidable: _Optional[bool] = ..., workflow_id: _Optional[str] = ...) -> None: ...
 
 class PendingDecision(_message.Message):
     __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by", "cannot_decide", "answer_schema")
@@ -1147,7 +1148,7 @@ class ListApprovalsResponse(_message.Message):
     next_revision: int
     next_place: int
     knows_filters: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[PendingDecision, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., knows_filters: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[PendingDecision, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., knows_filters: _Optional[bool] = ...) -> None: ...
 
 class UpgradeWorkflowRequest(_message.Message):
     __slots__ = ("header", "id", "definition", "version")

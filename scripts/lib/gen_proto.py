@@ -4,10 +4,9 @@ The compiler arranges modules by proto path. Here they become one flat package
 (`coord/v1/task.proto` -> `task_pb2`, `etcd/kv.proto` -> `etcd_kv_pb2`), so the imports between them
 are rewritten.
 
-Generated code refuses a grpcio or protobuf that is older than its compiler, so the compiler's
-version sets the floors in pyproject.toml. That old grpcio-tools would hold protobuf back in the
-development environment. It is therefore installed once into a directory of its own, without its
-dependencies, which the compiler does not use. Only that installation needs the network.
+Generated code refuses a grpcio or protobuf that is older than its compiler. Those checks are
+removed, because agent frameworks hold both libraries back. scripts/test-install runs the code on
+the lowest versions that pyproject.toml allows.
 """
 
 from __future__ import annotations
@@ -15,7 +14,6 @@ from __future__ import annotations
 import argparse
 import filecmp
 import json
-import os
 import re
 import subprocess
 import sys
@@ -26,32 +24,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto"
 GEN = ROOT / "coord" / "pb"
-COMPILER_VERSION = "1.71.0"
-COMPILER = Path(sys.prefix) / f"grpcio-tools-{COMPILER_VERSION}"
-HAS_WHEEL = sys.version_info < (3, 14)
 FLAT_PREFIX = {"coord/v1": "", "etcd": "etcd_"}
 SUFFIXES = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py")
 _BLOCK = re.compile(r"(message|enum|service|oneof|extend) ([\w.]+) \{")
 _MEMBER = re.compile(r"rpc (\w+)\(|[\w.<>, ]+ (\w+) = \d+")
-
-
-def install_compiler() -> None:
-    """Install the compiler into the virtual environment's directory, unless it is there."""
-    if COMPILER.exists():
-        return
-    if not HAS_WHEEL:
-        raise SystemExit(
-            f"gen_proto: grpcio-tools {COMPILER_VERSION} needs Python 3.13 or older; run "
-            "'VENV=.venv-3.13 PYTHON=python3.13 scripts/setup', then "
-            "'.venv-3.13/bin/python scripts/lib/gen_proto.py'"
-        )
-    with tempfile.TemporaryDirectory(dir=COMPILER.parent) as staging:
-        target = Path(staging) / "compiler"
-        command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
-        command += ["--only-binary", ":all:", "--target", str(target)]
-        if subprocess.call([*command, f"grpcio-tools=={COMPILER_VERSION}"]) != 0:
-            raise SystemExit("gen_proto: the compiler could not be installed (see above)")
-        target.rename(COMPILER)
 
 
 def flat_name(proto: Path, suffix: str) -> str:
@@ -86,11 +62,11 @@ def rewrite_imports(text: str) -> str:
     return text
 
 
-def without_runtime_check(text: str) -> str:
-    """Remove the check of protobuf's version, which pyproject.toml makes unnecessary. With protobuf
-    6.30 and 6.31, it would print a warning for each module in every command."""
+def without_version_checks(text: str) -> str:
+    """Remove the checks of the versions of protobuf and grpcio, which pyproject.toml bounds."""
     text = text.replace("from google.protobuf import runtime_version as _runtime_version\n", "")
-    return re.sub(r"_runtime_version\.ValidateProtobufRuntimeVersion\([^)]*\)\n", "", text)
+    text = re.sub(r"_runtime_version\.ValidateProtobufRuntimeVersion\([^)]*\)\n", "", text)
+    return re.sub(r"(?s)\nGRPC_GENERATED_VERSION = .*?\n    \)\n", "", text)
 
 
 def comments_module(protos: Iterable[Path]) -> str:
@@ -127,17 +103,16 @@ def comments_in(source: str) -> Iterator[tuple[str, str]]:
 def generate(target: Path) -> None:
     """Write every generated module into the folder `target`."""
     protos = sorted(PROTO.rglob("*.proto"))
-    environment = {**os.environ, "PYTHONPATH": str(COMPILER)}
     with tempfile.TemporaryDirectory() as raw:
         arguments = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}"]
         arguments += [f"--{kind}_out={raw}" for kind in ("python", "pyi", "grpc_python")]
-        if subprocess.call([*arguments, *map(str, protos)], env=environment) != 0:
+        if subprocess.call([*arguments, *map(str, protos)]) != 0:
             raise SystemExit("gen_proto: the proto files do not compile (see above)")
         for proto in protos:
             relative = proto.relative_to(PROTO)
             for suffix in SUFFIXES:
                 source = Path(raw) / relative.with_name(f"{relative.stem}{suffix}")
-                text = without_runtime_check(rewrite_imports(source.read_text(encoding="utf-8")))
+                text = without_version_checks(rewrite_imports(source.read_text(encoding="utf-8")))
                 (target / flat_name(proto, suffix)).write_text(text, encoding="utf-8")
     comments = comments_module(proto for proto in protos if proto.parent.name == "v1")
     (target / "comments.py").write_text(comments, encoding="utf-8")
@@ -163,13 +138,7 @@ def stale_files(fresh: Path) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--verify", action="store_true", help="change nothing; exit 1 if stale")
-    parser.add_argument("--install", action="store_true", help="only install the compiler")
     options = parser.parse_args()
-    if options.install:
-        if HAS_WHEEL:
-            install_compiler()
-        return 0
-    install_compiler()
     with tempfile.TemporaryDirectory() as folder:
         fresh = Path(folder)
         generate(fresh)

@@ -8,17 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lib.gen_proto import HAS_WHEEL
-
 ROOT = Path(__file__).resolve().parents[2]
-HAS_COMPILER = pytest.mark.skipif(not HAS_WHEEL, reason="the proto compiler needs Python < 3.14")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "generator",
-    [pytest.param("gen_proto", marks=HAS_COMPILER), "gen_task_options", "gen_sync_client"],
-)
+@pytest.mark.parametrize("generator", ["gen_proto", "gen_task_options", "gen_sync_client"])
 def test_what_is_generated_is_up_to_date(generator: str) -> None:
     verdict = subprocess.run(
         [sys.executable, "-m", f"scripts.lib.{generator}", "--verify"],

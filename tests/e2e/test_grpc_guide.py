@@ -20,9 +20,8 @@ import pytest
 from coord.client import Client
 from coord.common.pointers import CHUNK_BYTES, parse, pointer_to
 from coord.localcluster import LocalCluster, free_base_port
-from scripts.lib.gen_proto import COMPILER
 from tests.support.faults import STEADY
-from tests.support.grpc_stubs import EXAMPLE, NO_COMPILER, copy_example, worker_environment
+from tests.support.grpc_stubs import EXAMPLE, copy_example, worker_environment
 from tests.support.pages import Page
 from tests.support.rpc import local_node
 from tests.support.typescript import NODE, SDK, needs_typescript
@@ -30,7 +29,6 @@ from tests.support.waiting import eventually
 
 PAGE = Page("guides/grpc.md")
 CONTRACT = Page("reference/worker-contract.md")
-needs_compiler = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
 
 # Each task reports its step and its effect, and the first one then waits to be let through.
 PROGRAM = """
@@ -120,7 +118,6 @@ def test_the_page_installs_the_versions_that_are_tested() -> None:
 
 @pytest.mark.slow
 @pytest.mark.integration
-@needs_compiler
 @needs_typescript
 @pytest.mark.skipif(
     not (shutil.which("grpcurl") and shutil.which("jq")), reason="needs grpcurl, jq"
@@ -135,7 +132,6 @@ def test_the_snippets_print_what_their_comments_say(tmp_path: Path) -> None:
     script = script.replace("/tmp/grpc-worker/bin/python", shlex.quote(sys.executable))
     environment = {
         "PATH": f"{Path(NODE).parent}{os.pathsep}{os.environ['PATH']}",
-        "PYTHONPATH": str(COMPILER),
         "PYTHONSAFEPATH": "1",
         "TMPDIR": str(tmp_path),
         "PYTHONDONTWRITEBYTECODE": "1",
@@ -236,7 +232,6 @@ async def test_the_node_worker_survives_a_leader_kill(
 
 @pytest.mark.slow
 @pytest.mark.integration
-@needs_compiler
 async def test_the_python_worker_survives_a_leader_kill(
     default_cluster: LocalCluster, tmp_path: Path
 ) -> None:

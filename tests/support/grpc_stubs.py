@@ -8,17 +8,16 @@ import subprocess
 import sys
 from pathlib import Path
 
-from scripts.lib.gen_proto import COMPILER, PROTO, ROOT
+from scripts.lib.gen_proto import PROTO, ROOT
 
 EXAMPLE = ROOT / "examples" / "plain_grpc"
-NO_COMPILER = "" if COMPILER.exists() else "grpcio-tools is not installed: run scripts/gen_proto"
 
 
 def protoc(*arguments: str) -> None:
     """Run the compiler of grpcio-tools on all of proto/."""
     files = map(str, sorted(PROTO.rglob("*.proto")))
     command = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}", *arguments, *files]
-    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(COMPILER)}, check=True)
+    subprocess.run(command, check=True)
 
 
 def worker_environment(folder: Path) -> dict[str, str]:

@@ -16,13 +16,12 @@ from chaos.conformance.trial import Trial
 from chaos.conformance.worker import WorkerUnderTest
 from tests.support.conformance_bugs import BUGS, IN_THREADS, Bug
 from tests.support.conformance_sdks import sdk_worker
-from tests.support.grpc_stubs import NO_COMPILER, worker_environment
+from tests.support.grpc_stubs import worker_environment
 from tests.support.typescript import needs_typescript
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER),
 ]
 HANG_S = 20
 # Each of these restarts a process. The worker of the gRPC guide, which starts fastest, runs those

@@ -14,11 +14,10 @@ import pytest
 from chaos.conformance.checks import CHECKS, PARTS
 from tests.support.conformance_bugs import BUGS, Bug
 from tests.support.conformance_sdks import sdk_worker
-from tests.support.grpc_stubs import NO_COMPILER, ROOT, copy_example, worker_environment
+from tests.support.grpc_stubs import ROOT, copy_example, worker_environment
 from tests.support.typescript import NODE, SDK, needs_typescript
 
 pytestmark = pytest.mark.integration
-needs_stubs = pytest.mark.skipif(bool(NO_COMPILER), reason=NO_COMPILER)
 
 PLAIN_PARTS = {
     *("tasks", "leases", "failover", "blocking"),
@@ -52,8 +51,8 @@ def plain_worker(tmp_path: Path, bug: Bug | None = None) -> str:
 @pytest.mark.parametrize(
     ("sdk", "names"),
     [
-        pytest.param("plain", QUICK, id="plain-quick", marks=[needs_stubs, pytest.mark.slow]),
-        pytest.param("plain", WAITING, id="plain-waiting", marks=[needs_stubs, pytest.mark.long]),
+        pytest.param("plain", QUICK, id="plain-quick", marks=pytest.mark.slow),
+        pytest.param("plain", WAITING, id="plain-waiting", marks=pytest.mark.long),
         *(
             pytest.param(sdk, names, id=f"{sdk}-{name}", marks=[*marks, pytest.mark.long])
             for sdk, marks in (("python", []), ("typescript", [needs_typescript]))
@@ -90,7 +89,6 @@ def test_the_node_worker_passes_the_parts_that_it_claims(tmp_path: Path) -> None
 
 
 @pytest.mark.long
-@needs_stubs
 def test_a_failure_names_its_rule_and_later_checks_still_run(tmp_path: Path) -> None:
     bug = next(one for one in BUGS if one.name == "a commit after a lost lease")
     done = conformance(tmp_path, plain_worker(tmp_path, bug), "--only", "stale-result,steps,sleep")
@@ -106,7 +104,6 @@ def test_a_failure_names_its_rule_and_later_checks_still_run(tmp_path: Path) -> 
 
 
 @pytest.mark.long
-@needs_stubs
 def test_a_run_without_a_claimed_check_is_not_valid(tmp_path: Path) -> None:
     done = conformance(tmp_path, plain_worker(tmp_path), "--only", "approvals")
     assert done.returncode == 2
