@@ -84,7 +84,7 @@ def _find_uv(constraints: Sequence[str]) -> tuple[str, dict[str, str]] | None:
         return None
     uv = Path(sys.executable).with_name("uv")
     if not uv.exists():
-        subprocess.call([*_PIP, "install", *constraints, "--only-binary", "uv", "uv>=0.9"])
+        subprocess.call([*_PIP, "install", *constraints, "--only-binary", "uv", "uv>=0.14"])
     return (str(uv), environment) if uv.exists() else None
 
 

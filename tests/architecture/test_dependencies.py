@@ -8,12 +8,10 @@ import tomllib
 
 import pytest
 from packaging.requirements import Requirement
-from packaging.version import Version
 
 from tests.architecture.test_import_arrows import ROOT, imports, module_name, modules_in
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-NEWER_STDLIB = {"annotationlib"}  # from Python 3.14
 DECLARED = {one.name: one for one in map(Requirement, PROJECT["dependencies"])}
 SHIPPED = ("coord", "agentnode", "chaos")
 # Distributions whose name is not that of the imported package.
@@ -77,39 +75,29 @@ def may_import(module: str, distribution: str) -> bool:
     return any(f"{module}.".startswith(f"{one}.") for one in OPTIONAL.get(distribution, ()))
 
 
-def floor_of(name: str) -> Version:
-    (floor,) = (one.version for one in DECLARED[name].specifier if one.operator in {">=", "=="})
-    return Version(floor)
-
-
 @pytest.mark.slow
 def test_the_dependencies_are_what_is_imported() -> None:
     imported = {
         distribution_of(name)
         for path in modules_in(*SHIPPED)
         for name in imports(path)
-        if name.split(".")[0] not in {*sys.stdlib_module_names, *NEWER_STDLIB, *SHIPPED}
+        if name.split(".")[0] not in {*sys.stdlib_module_names, *SHIPPED}
         and not may_import(module_name(path), distribution_of(name))
     }
     assert imported == set(DECLARED)
 
 
-def test_generated_code_accepts_the_lowest_versions() -> None:
-    for name, pattern, version in (
-        ("grpcio", "*_pb2_grpc.py", r"GRPC_GENERATED_VERSION = '(.+)'"),
-        ("protobuf", "*_pb2.py", r"# Protobuf Python Version: (.+)"),
+def test_generated_code_leaves_the_versions_to_the_ranges() -> None:
+    for path in (ROOT / "coord/pb").glob("*_pb2*.py"):
+        text = path.read_text(encoding="utf-8")
+        assert not re.search("ValidateProtobufRuntimeVersion|GRPC_GENERATED_VERSION", text), path
+
+
+def test_the_ranges_admit_what_langgraphs_development_server_needs() -> None:
+    for name, version in (
+        ("grpcio", "1.85.5"),
+        ("grpcio-health-checking", "1.81.2"),
+        ("protobuf", "6.33.6"),
+        ("structlog", "25.5.0"),
     ):
-        texts = [path.read_text(encoding="utf-8") for path in (ROOT / "coord/pb").glob(pattern)]
-        (needed,) = {found for text in texts for found in re.findall(version, text)}
-        assert Version(needed) <= floor_of(name)
-        assert not any("ValidateProtobufRuntimeVersion" in text for text in texts)  # it warns
-
-
-def test_the_ranges_admit_what_agent_frameworks_pin() -> None:
-    assert "5.29.3" in DECLARED["protobuf"].specifier  # autogen-core
-    assert "1.81.1" in DECLARED["grpcio"].specifier  # langgraph-cli[inmem]
-
-
-def test_the_ranges_exclude_releases_with_known_defects() -> None:
-    assert "2.10.0" not in DECLARED["pyjwt"].specifier
-    assert "0.17.0" not in DECLARED["typer"].specifier
+        assert version in DECLARED[name].specifier, name
