@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cache
 from importlib import resources
 from itertools import takewhile
-from os.path import commonprefix
+from operator import eq
 from typing import Final, NamedTuple, Protocol
 
 import tzdata  # type: ignore[import-untyped]
@@ -241,7 +241,7 @@ def _load_zone(name: str) -> zoneinfo.ZoneInfo:
 
 def _unknown_zone(name: str) -> CronError:
     names = sorted(_zone_names())
-    position = 1 + max(len(commonprefix([name, one])) for one in names)  # noqa: RUF071
+    position = 1 + max(sum(takewhile(bool, map(eq, name, one, strict=False))) for one in names)
     spellings = {one.lower().rpartition("/")[2]: one for one in names}
     city = name.lower().replace(" ", "_").rpartition("/")[2]
     near = difflib.get_close_matches(city, spellings, 1, 0.75)

@@ -138,6 +138,7 @@ def extreme(field):
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:invalid character:FutureWarning:google.protobuf.json_format")
 def test_every_message_round_trips_as_protobuf_and_the_document_say() -> None:
     described = document()
     for method in api_methods().values():

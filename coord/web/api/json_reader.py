@@ -28,6 +28,7 @@ from coord.workflow.problems import did_you_mean
 MAX_MESSAGE_DEPTH: Final = 48
 MAX_FIELDS: Final = 200_000
 _EXACT_FLOAT: Final = 1 << 53
+_TOO_DEEP: Final = "the JSON in the body is nested more than 200 levels deep"  # pydantic's limit
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _INTEGER: Final = re.compile(r"-?[0-9]{1,20}")
 _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
@@ -72,7 +73,9 @@ def split_documents(body: bytes, limit: int) -> list[bytes]:
             raise _too_large(f"the body has more than {limit} requests")
         try:
             _, end = _SKIPPER.raw_decode(text, at)
-        except (ValueError, RecursionError) as error:
+        except RecursionError:
+            raise invalid(_TOO_DEEP) from None
+        except ValueError as error:
             raise _not_json(str(error)) from None
         found.append(text[at:end].encode())
         at = _after_space(text, end)
@@ -234,7 +237,8 @@ def _string(value: Any, path: str) -> str:
 
 def _decoded(text: str, path: str) -> bytes:
     try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        standard = text.replace("-", "+").replace("_", "/")  # protobuf's JSON allows both alphabets
+        return base64.b64decode(standard + "=" * (-len(text) % 4), validate=True)
     except binascii.Error, ValueError:
         raise _wrong(path, "must be base64") from None
 
@@ -278,7 +282,7 @@ def _after_space(text: str, at: int) -> int:
 
 def _not_json(problem: str) -> CoordError:
     if "recursion" in problem:
-        return invalid("the JSON in the body is nested more than 200 levels deep")
+        return invalid(_TOO_DEEP)
     return invalid(f"the body is not valid JSON: {problem}")
 
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from os.path import commonprefix
+from itertools import takewhile
+from operator import eq
 from typing import Final
 
 from coord.core.base.access import beginning_with
@@ -121,7 +122,8 @@ class WatchHub:
             return self._by_prefix, b""
         if beginning_with(low).end == high:
             return self._by_prefix, low
-        return self._by_prefix, commonprefix([low, high]) or b""  # noqa: RUF071
+        shared = sum(takewhile(bool, map(eq, low, high, strict=False)))
+        return self._by_prefix, low[:shared]
 
     # ---- live watchers
 
