@@ -1,0 +1,1 @@
+import coord  # noqa: F401 - refuses an older Python before it meets newer syntax

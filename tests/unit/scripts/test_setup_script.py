@@ -13,6 +13,8 @@ SCRIPT = Path(__file__).resolve().parents[3] / "scripts" / "setup"
 # Makes itself the interpreter of the environment; pip may fail.
 PYTHON = """#!/bin/sh
 case "$1 $2" in
+  "--version ") echo "Python $OLD" ;;
+  "-c "*) [ -z "$OLD" ] ;;
   "-m venv") mkdir -p "$3/bin" && cp "$0" "$3/bin/python" ;;
   "scripts/lib/install.py -e") echo "$3" >> installed
     echo "Collecting numbers"; echo "pip was here"; echo "$WARNING"; exit "${PIP_CODE:-0}" ;;
@@ -47,15 +49,29 @@ def test_each_stage_is_told_and_the_second_time_nothing(clone: Path) -> None:
     first = setup(clone)
     assert (first.returncode, first.stdout) == (0, "")
     lines = first.stderr.splitlines()
-    assert [line.rstrip(". ") for line in lines[:3]] == [
+    assert [line.rstrip(". ") for line in lines[:2]] == [
         "setup: making .venv (once)",
         "setup: installing packages (once)",
-        "setup: installing the proto compiler",
     ]
-    assert lines[3].startswith("setup: done in ")
+    assert lines[2].startswith("setup: done in ")
     assert "pip was here" not in first.stderr
     again = setup(clone)
     assert (again.returncode, again.stdout, again.stderr) == (0, "", "")
+
+
+def test_an_older_python_gets_one_message_with_the_remedy(clone: Path) -> None:
+    def refusal(**environment: str) -> str:
+        done = setup(clone, **environment)
+        (line,) = done.stderr.splitlines()
+        assert done.returncode == 1
+        assert line.startswith("setup: coord needs Python 3.15 or newer, but ")
+        return line
+
+    assert "is Python 3.14.8. Install it, or set PYTHON" in refusal(OLD="3.14.8")
+    assert "python9 is not installed" in refusal(PYTHON="python9")
+    assert not (clone / ".venv").exists()
+    setup(clone, "--minimal")
+    assert ".venv has Python 3.11.7. Delete .venv" in refusal(OLD="3.11.7")
 
 
 def test_new_constraints_are_installed_and_a_warning_about_them_is_shown(clone: Path) -> None:
@@ -93,9 +109,9 @@ def test_a_stale_compiled_core_is_deleted_without_reinstalling(clone: Path) -> N
 
 
 def test_a_minimal_environment_is_completed_when_needed_and_never_reduced(clone: Path) -> None:
-    assert "proto compiler" not in setup(clone, "--minimal").stderr
+    assert "installing" in setup(clone, "--minimal").stderr
     assert setup(clone, "--minimal").stderr == ""
-    assert "proto compiler" in setup(clone).stderr
+    assert "installing" in setup(clone).stderr
     assert setup(clone, "--minimal").stderr == ""
     assert (clone / "installed").read_text().split() == [".[plots]", ".[dev]"]
 
