@@ -1,7 +1,7 @@
 """The private APIs of other libraries work as coord assumes, in the installed versions. The `long`
 tests repeat this with the oldest and the newest supported versions.
 
-PySyncObj is pinned to one version, and `scripts/test-pythons` covers the standard library."""
+PySyncObj is pinned to one version."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Starts runs under one Python version and finishes them under another.
 
-    python3.11 -m tests.edit_search.oracle.other_python start FILE 200
-    python3.14 -m tests.edit_search.oracle.other_python finish FILE
+    python3.15 -m tests.edit_search.oracle.other_python start FILE 200
+    python3.16 -m tests.edit_search.oracle.other_python finish FILE
 
 The file holds each trial with its ledger, and the log of its cluster. The source stays the same, so
 no run may stop."""

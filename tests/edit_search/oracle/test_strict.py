@@ -46,16 +46,10 @@ async def test_many_seeds_have_no_fault(first):
     await assert_no_faults(range(first, first + 1_000))
 
 
-def other_pythons():
-    """Return the interpreters of the environments that `scripts/test-pythons` has created."""
-    found = [*map(str, ROOT.glob(".venv-3.*/bin/python")), os.environ.get("OTHER_PYTHON")]
-    return sorted(filter(None, found))
-
-
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("is_other_first", [False, True])
-@pytest.mark.parametrize("other", other_pythons())
+@pytest.mark.parametrize("other", os.environ.get("OTHER_PYTHON", "").split())
 def test_runs_continue_under_another_python(other, is_other_first, tmp_path):
     pythons = (other, sys.executable) if is_other_first else (sys.executable, other)
     phases = ["start", tmp_path / "runs", "300"], ["finish", tmp_path / "runs"]

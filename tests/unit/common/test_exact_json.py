@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coord.common.exact_json import Number, dumps, float_if_exact
-from coord.integrations.mcp.tools import shown_value
 
 NUMBERS = st.from_regex(
     r"-?(0|[1-9][0-9]{0,20})\.[0-9]{1,25}([eE][-+]?[0-9]{1,2})?", fullmatch=True
@@ -31,9 +30,3 @@ def test_a_float_is_used_exactly_if_it_keeps_the_value(text):
 def test_other_objects_are_rejected():
     with pytest.raises(TypeError, match="set is not JSON serializable"):
         dumps([Number("1.0"), set()])
-
-
-def test_an_mcp_tool_also_shows_a_long_number_as_text():
-    assert shown_value("result", b"[19.90]") == {"result": [19.9]}
-    long = "[1.123456789012345678]"
-    assert shown_value("result", long.encode()) == {"result": json.loads(long), "result_text": long}

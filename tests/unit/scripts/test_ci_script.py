@@ -20,7 +20,7 @@ esac
 """
 STAND_INS = {
     "bin": "apt-get dpkg-query id micromamba npm",
-    "scripts": "check-model setup setup-node setup-real-tools test test-install test-pythons",
+    "scripts": "check-model setup setup-node setup-real-tools test test-install",
     ".venv/bin": "mkdocs mypy python ruff uv",
 }
 TESTS = {
@@ -47,7 +47,8 @@ def run_ci(clone: Path, failing: str) -> tuple[subprocess.CompletedProcess[str],
         for name in names.split():
             (clone / folder / name).write_text(STAND_IN)
             (clone / folder / name).chmod(0o755)
-    (clone / "bin/dirname").symlink_to(shutil.which("dirname"))
+    for name in ("dirname", "rm"):
+        (clone / "bin" / name).symlink_to(shutil.which(name))
     shutil.copytree(ROOT / ".ci", clone / ".ci")
     environment = {"PATH": clone / "bin", "FAILING": failing, "CALLS": clone / "calls"}
     command = [shutil.which("bash"), clone / ".ci/run"]
@@ -55,16 +56,18 @@ def run_ci(clone: Path, failing: str) -> tuple[subprocess.CompletedProcess[str],
     return done, (clone / "calls").read_text().splitlines()
 
 
-def test_ci_forbids_skips(tmp_path):
+def test_ci_starts_with_the_plain_tests_and_ends_without_skips(tmp_path):
     done, calls = run_ci(tmp_path, "nothing")
     assert done.returncode == 0, done.stderr
-    assert calls[-1] == "test --all --no-skips"
+    assert calls[0] == "test "
+    assert calls[-1] == f"test --all --no-skips --resume={tmp_path}/.venv/passed-tests"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("failing", "step"),
     [
+        ("test ", "scripts/test"),
         ("apt-get install", "install_programs"),
         ("micromamba", "install_deploy_tools"),
         ("setup-node", "install_node"),
@@ -77,7 +80,7 @@ def test_a_failed_step_fails_ci(tmp_path, failing, step):
     done, calls = run_ci(tmp_path, failing)
     assert done.returncode == 1
     assert f"ci: FAILED: {step}" in done.stderr
-    assert not [call for call in calls if call.startswith("test ")]
+    assert not [call for call in calls if call.startswith("test --all")]
 
 
 @pytest.mark.slow

@@ -22,7 +22,7 @@ from tests.support.waiting import eventually
 CONFTEST = """
 import dataclasses, os, pytest
 def pytest_addoption(pluginmanager):
-    for name in ("selection", "changes", "groups", "durations"):
+    for name in ("resume", "selection", "changes", "groups", "durations"):
         pluginmanager.import_plugin(f"tests.support.suite.{name}")
     groups = pluginmanager.getplugin("tests.support.suite.groups").GROUPS
     groups.update({name: dataclasses.replace(one, workers=1) for name, one in groups.items()})
@@ -120,6 +120,14 @@ def test_a_run_has_the_quick_tests_unless_it_asks_for_more(clone, command, expec
     done = run(clone, command)
     assert done.returncode == 0, done.stdout + done.stderr
     assert set(ran(clone)) == expected
+
+
+@pytest.mark.slow
+def test_a_full_run_can_leave_out_what_the_quick_run_has_passed(clone):
+    assert run(clone, "TEST_RECORD=passed scripts/test").returncode == 0
+    assert set(ran(clone)) == QUICK
+    assert run(clone, "scripts/test --all --resume=passed").returncode == 0
+    assert set(ran(clone)) == ALL - QUICK
 
 
 @pytest.mark.slow
