@@ -15,7 +15,6 @@ def main() -> int:
     parser.add_argument("cases", nargs="*", metavar="ORIGIN+FEATURE...+EVENT")
     parser.add_argument("--size", type=int, default=2, help="2 covers pairs, and 3 triples")
     parser.add_argument("--only", nargs="+", default=[], metavar="PART+...", help="select cases")
-    parser.add_argument("--without", nargs="+", default=[], metavar="FEATURE")
     parser.add_argument("--copies", type=int, default=1, help="repeat the orders for more tenants")
     parser.add_argument("--logs", action="store_true", help="show the logs of the workers")
     options = parser.parse_args()
@@ -23,15 +22,15 @@ def main() -> int:
         structlog.configure(processors=[], logger_factory=structlog.ReturnLoggerFactory())
     failed = False
     for case in options.cases or covering(options.size):
-        names = [name for name in case.split("+") if name not in options.without]
+        names = case.split("+")
         if options.only and not any(set(one.split("+")) <= set(names) for one in options.only):
             continue
         try:
-            verdict = asyncio.run(judge("+".join(names), options.copies))
+            verdict = asyncio.run(judge(case, options.copies))
         except Exception as error:
             if options.cases:
                 raise
-            print(f"{'+'.join(names)}: FAILED\n  {error!r}")
+            print(f"{case}: FAILED\n  {error!r}")
             failed = True
         else:
             print(verdict.report() if options.cases else verdict.summary(), flush=True)

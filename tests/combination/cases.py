@@ -16,16 +16,16 @@ LONG_FEATURES = frozenset({"lock", "workspace"})
 IMPOSSIBLE_TRIPLES = [
     {"strict", cache, write} for cache in ("cache", "hit") for write in ("effect", "transaction")
 ]
-# The faults of release 0.3.0, and the law that each breaks.
-RELEASED_FAULTS = {
-    "hedge+commit": "a_result_commits_its_messages_once",
-    "mailbox+budget": "the_sum_of_charges_is_the_amount_spent",
-    "child+budget": "the_sum_of_charges_is_the_amount_spent",
-    "by_name+key": "a_key_has_no_more_holders_than_its_limit",
-    "hit+ordered": "an_ordered_key_finishes_in_order",
-    "schedule+versions": "an_answer_matches_its_order",
-    "restarted+fork": "an_answer_matches_its_order",
-}
+# The pairs that had a fault in a release.
+RELEASED_FAULTS = (
+    "hedge+commit",
+    "mailbox+budget",
+    "child+budget",
+    "by_name+key",
+    "hit+ordered",
+    "schedule+versions",
+    "restarted+fork",
+)
 
 
 def in_order(names: Iterable[str]) -> tuple[str, ...]:

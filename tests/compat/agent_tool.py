@@ -1,4 +1,4 @@
-"""An agent of whichever build is on the path. It imports only what all builds have.
+"""An agent of whichever build is on the path. It uses only what the last release offers.
 
 Each line of its input, `ENDPOINTS NAME`, runs a worker of the queue "orders" until SIGTERM. The
 payload of a task names a file, to which its effect and its step add a line whenever they run."""
@@ -12,11 +12,7 @@ import time
 from typing import Any
 
 from agentnode import PermanentError, Registry, RegistryRunner, WorkerConfig
-
-try:
-    from agentnode.app import serve  # up to 0.2.0
-except ImportError:
-    from agentnode.process.app import serve
+from agentnode.process.app import serve
 
 registry = Registry()
 
@@ -29,11 +25,9 @@ def note(path: str, what: str) -> str:
 
 @registry.task("order")
 def order(payload: dict[str, Any], ctx: Any) -> list[str]:
-    path, done = payload["file"], []
-    if payload.get("step") and hasattr(ctx, "step"):
-        done.append(ctx.step(note, path, "priced"))
-    done.append(ctx.once("pay", lambda: note(path, "paid")))
-    if payload.get("wait") and hasattr(ctx, "wait"):
+    path = payload["file"]
+    done = [ctx.step(note, path, "priced"), ctx.once("pay", lambda: note(path, "paid"))]
+    if payload["wait"]:
         return [*done, ctx.wait("approval")]
     raise PermanentError("a later step fails")
 

@@ -31,9 +31,8 @@ import typer
 
 PUBLIC = (
     *("agentnode", "agentnode.errors"),
-    *("coord.client", "coord.client.sync", "coord.client.types"),
-    *("coord.client.errors", "coord.client.transport.errors"),
-    *("coord.config", "coord.node.config", "coord.core.limits", "coord.core.base.limits"),
+    *("coord.client", "coord.client.sync", "coord.client.types", "coord.client.transport.errors"),
+    *("coord.node.config", "coord.core.base.limits"),
     *("coord.localcluster", "coord.testing", "coord.workflow.builder", "coord.workflow.files"),
     *("chaos.testing", "chaos.testbed", "chaos.run.testbed"),
 )
@@ -196,19 +195,13 @@ def _home(value: Any) -> str:
 
 
 def commands() -> Record:
-    if next(_existing(("coord.cli.app",)), None):
-        coord = importlib.import_module("coord.cli.app").whole_app()
-    else:
-        coord = importlib.import_module("coord.cli.main").app
     apps = {
-        "coord": coord,
+        "coord": importlib.import_module("coord.cli.app").whole_app(),
         "agentnode": importlib.import_module("agentnode.cli").app,
         "chaos": importlib.import_module("chaos.cli").app,
     }
     found: dict[str, Any] = {name: typer.main.get_command(app) for name, app in apps.items()}
-    found["scripts/cluster"] = found["coord"].commands.get("local") or typer.main.get_command(
-        importlib.import_module("coord.localcluster.__main__").app
-    )
+    found["scripts/cluster"] = found["coord"].commands["local"]
     record: Record = {}
     for name, command in found.items():
         record |= _command(name, command)
@@ -254,7 +247,7 @@ def _choices(one: Any) -> Any:
 
 def protocol() -> Record:
     record: Record = {}
-    package = next(_existing(("coord.pb", "coord.rpc.gen")))
+    package = importlib.import_module("coord.pb")
     for info in pkgutil.iter_modules(package.__path__):
         if "_pb2" not in info.name:
             continue
@@ -290,10 +283,7 @@ def _types(messages: Any, enums: Any) -> Record:
 
 def _field(field: Any) -> str:
     named = field.message_type or field.enum_type
-    repeated = getattr(field, "is_repeated", None)
-    if repeated is None:  # protobuf 5
-        repeated = field.label == field.LABEL_REPEATED
-    label = "repeated " if repeated else "optional " if field.has_presence else ""
+    label = "repeated " if field.is_repeated else "optional " if field.has_presence else ""
     return f"{label}{named.full_name if named else field.type} {field.name} = {field.number}"
 
 

@@ -1,4 +1,4 @@
-"""The builds and clusters of the releases. Tests are skipped where there is no git."""
+"""The build and the clusters of the last release. Tests are skipped where there is no git."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
         if snapshots:
             settings |= {"snapshot_entries": 100, "keep_entries": 50}
         nodes = MixedCluster(tmp_path / "cluster", old, settings | more, size)
-        if nodes.cluster.credentials_file is not None:
-            monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
+        monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
         return nodes
 
     yield started

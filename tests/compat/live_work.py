@@ -1,4 +1,4 @@
-"""A program of release 0.3.0 or later that stays connected while its cluster is upgraded.
+"""A program of the last release that stays connected while its cluster is upgraded.
 
 It starts the work of `in_flight.py`, and what those recordings lack, such as blocked calls and a
 running handler. It prints the ids, waits for a line of input, and checks that its calls continue.

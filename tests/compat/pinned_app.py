@@ -1,4 +1,4 @@
-"""The application of `test_upgrade_pinned.py`. It uses only what release 0.7.0 offers.
+"""The application of `test_upgrade_pinned.py`. It uses only what the last release offers.
 
 Each deploy replaces the word EDITION. No call depends on it, so only a pin keeps a run on its
 edition. The ledger and the gates are files in the folder WORLD."""

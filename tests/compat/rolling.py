@@ -35,7 +35,7 @@ async def under_load(nodes: MixedCluster) -> AsyncIterator[Load]:
     """Clients work meanwhile; afterwards nothing is lost, and all states are the same."""
     cluster = nodes.cluster
     load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1, pause_s=0.25)
-    churn = Churn(cluster, nodes.level)
+    churn = Churn(cluster)
     load.start()
     try:
         yield load, churn
@@ -96,8 +96,7 @@ async def roll(
     cluster, release = nodes.cluster, old.version
     found = await findings_of(endpoints(cluster))
     assert has(found, f"ok versions : {release}"), found
-    skipped = "skipped clocks : clock skew not checked: "
-    assert has(found, skipped + "the nodes run an older") == (old.level < 8), found
+    assert not has(found, "skipped clocks"), found
     await asyncio.to_thread(nodes.change, "n1", NEW)
     await lead(cluster, "n1")
     await works(*load)
@@ -111,8 +110,8 @@ async def roll(
     await works(*load)
     found = await findings_of(cluster.endpoints[2])
     assert has(found, "warning versions"), found
-    assert has(found, "skipped saturation") == (old.level < 11), found
-    assert has(found, skipped + "no measurements from n3") == (old.level < 8), found
+    assert not has(found, "skipped saturation"), found
+    assert not has(found, "skipped clocks"), found
     await asyncio.to_thread(nodes.change, "n3", NEW)
 
 

@@ -1,4 +1,4 @@
-"""The application of `test_round_trip.py`. It uses only what release 0.8.0 offers.
+"""The application of `test_round_trip.py`. It uses only what the last release offers.
 
 A worker runs the handlers. `python app.py COUNT` is the client: it writes keys, takes locks and
 keeps COUNT orders in flight until SIGTERM. With a COUNT of 0, it finishes all orders and exits.

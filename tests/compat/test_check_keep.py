@@ -1,4 +1,4 @@
-"""`agentnode check --keep` as a command, with workers of the previous releases."""
+"""`agentnode check --keep` as a command, with workers of the last release."""
 
 from __future__ import annotations
 
@@ -79,24 +79,15 @@ class Site:
             return json.loads(await self.client.tasks.result(task_id, timeout_ms=60_000))
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [
-        "1a8ec2bd",
-        *(
-            pytest.param(one, marks=pytest.mark.long)
-            for one in ("7790d73a", "c3f079b5", "f16c0d98", "003ef9ed", "9004cdcd")
-        ),
-    ],
-)
-async def test_old_and_new_workers_continue_a_kept_run(releases, commit, tmp_path):
+@pytest.mark.long
+async def test_old_and_new_workers_continue_a_kept_run(old, tmp_path):
     async with local_node() as node, Client(node.address) as client:
         site = Site(node, client, tmp_path)
-        first, second = await site.waiting_runs(releases[commit], 2)
+        first, second = await site.waiting_runs(old, 2)
         code, out, err = await site.keep("-o", "json", answer=b"y\n")
         assert (code, json.loads(out)["parked"], json.loads(out)["keep"]["changed"]) == (0, 2, 2)
         assert "gets the outcome of entry 1" in err
-        assert await site.result_on(releases[commit], "brief.py", first) == "a brief reply"
+        assert await site.result_on(old, "brief.py", first) == "a brief reply"
         assert await site.result_on(NEW, "friendly.py", second) == "a brief reply"
 
 

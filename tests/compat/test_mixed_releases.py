@@ -1,4 +1,4 @@
-"""Releases of an application with a `src` folder, on workers of this version and of 0.6.0."""
+"""Releases of an application with a `src` fold, on workers of this build and the last release."""
 
 import asyncio
 import json
@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from coord.client import Client, TaskState
+from coord.client import Client
 from tests.support.agent_processes import agent
-from tests.support.old_build import NEW, RELEASES, extract, why_missing
+from tests.support.old_build import NEW
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
@@ -37,7 +37,7 @@ def look(names: list[str]) -> list[str]:
         "code": lambda: "NAME",
         "prompt": (TOP / "prompts/reply.txt").read_text,
         "script": lambda: subprocess.check_output([TOP / "bin/pay.sh"], text=True),
-        "folders": lambda: " ".join(one.name for one in TOP.glob("only-*")),
+        "folds": lambda: " ".join(one.name for one in TOP.glob("only-*")),
         "excluded": (TOP / "bin/rates.txt").read_text,
         "relative": Path("prompts/reply.txt").read_text,
         "write": write,
@@ -66,17 +66,17 @@ class Site:
 
     @asynccontextmanager
     async def deployed(self, build, name, *options, key=KEY, prompt=""):
-        folder = self.base / name
+        fold = self.base / name
         for path, text in FILES.items():
-            (file := folder / path.replace("NAME", name)).parent.mkdir(parents=True, exist_ok=True)
+            (file := fold / path.replace("NAME", name)).parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text.replace("NAME", name).replace("PROMPT", prompt))
             file.chmod(0o755)
         own = {"COORD_ENDPOINTS": ",".join(self.client.endpoints), "COORD_RELEASE_KEY": key}
         env = {**os.environ, **build.variables, **own, "COORD_NAMESPACE": "red"}
-        async with agent(folder, "run", "src/app.py", *options, env=env) as worker:
+        async with agent(fold, "run", "src/app.py", *options, env=env) as worker:
             await eventually(lambda: "worker started" in worker.log, timeout_s=120)
             yield worker
-        shutil.rmtree(folder)
+        shutil.rmtree(fold)
 
     async def start(self):
         task_id = (await self.client.tasks.submit("default", b"", type="reply")).task_id
@@ -97,32 +97,21 @@ async def site(tmp_path):
         yield Site(client, tmp_path)
 
 
-@pytest.fixture(scope="module")
-def older(tmp_path_factory):
-    if why := why_missing(RELEASES["0.6.0"]):
-        pytest.skip(why)
-    return extract(RELEASES["0.6.0"], tmp_path_factory.mktemp("older"))
-
-
-async def test_a_pinned_run_passes_older_workers_by_and_keeps_its_files(site, older):
-    async with site.deployed(NEW, "a", "--pin-releases"):
+async def test_a_run_that_the_release_has_pinned_keeps_its_files(site, old):
+    async with site.deployed(old, "a", "--pin-releases"):
         task_id = await site.start()
-    own = {"code": "a", "prompt": "a", "script": "a", "folders": "only-a", "write": "refused"}
+    own = {"code": "a", "prompt": "a", "script": "a", "folds": "only-a", "write": "refused"}
     await site.wake(task_id, *own, "excluded", "relative")
-    for options in [], ["--keep-releases"]:
-        async with site.deployed(older, "b", *options):
-            await site.start()  # it is later in the queue
-            assert (await site.client.tasks.get(task_id)).state is TaskState.READY
     async with site.deployed(NEW, "c", "--pin-releases") as worker:
         assert await site.result(task_id) == [*own.values(), "c", "c"]
         assert worker.log.count("differs from its own copy") == 1
 
 
-async def test_each_version_starts_the_kept_releases_of_the_other(site, older):
+async def test_each_version_starts_the_kept_releases_of_the_other(site, old):
     marked = f"\ufeff{KEY}"
     async with site.deployed(NEW, "a", "--keep-releases", key=marked, prompt="a"):
         first, second = await site.start(), await site.start()
-    async with site.deployed(older, "b", "--keep-releases", key=marked, prompt="b"):
+    async with site.deployed(old, "b", "--keep-releases", key=marked, prompt="b"):
         await site.wake(first, "code")
         assert await site.result(first) == ["a"]
         third = await site.start()

@@ -14,9 +14,8 @@ import pytest
 
 from scripts.lib.gen_proto import PROTO, ROOT
 from tests.support.nodejs import NODE_DIR, needs_node
-from tests.support.old_build import RELEASES, why_missing
+from tests.support.old_build import LAST_COMMIT, why_missing
 
-LAST_RELEASE = [*RELEASES.values()][-1]
 PROGRAMS = NODE_DIR / "node_modules" / ".bin"
 # Debian's packages supply the plugins and the runtime libraries.
 PLUGINS = {
@@ -91,9 +90,9 @@ def generate(tool: str, language: str, folder: Path, source: Path = PROTO) -> se
 
 @pytest.fixture
 def released(tmp_path: Path) -> Path:
-    if why := why_missing(LAST_RELEASE):
+    if why := why_missing(LAST_COMMIT):
         pytest.skip(why)
-    command = ["git", "-C", str(ROOT), "archive", f"{LAST_RELEASE}:proto"]
+    command = ["git", "-C", str(ROOT), "archive", f"{LAST_COMMIT}:proto"]
     data = subprocess.run(command, capture_output=True, check=True).stdout
     with tarfile.open(fileobj=BytesIO(data)) as archive:
         archive.extractall(tmp_path / "released", filter="data")

@@ -1,4 +1,4 @@
-"""Programs written for a release keep working: this build offers all that the release offered.
+"""Programs written for the last release keep working: this build offers all that it offered.
 
 The files in api/ say what that was; see `api_tool.py`."""
 
@@ -7,7 +7,6 @@ from __future__ import annotations
 import importlib
 import inspect
 import json
-import re
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -24,57 +23,12 @@ from coord.localcluster.dev import DEFAULT_NODES
 from coord.testing import LocalCluster
 from tests.compat import api_tool
 from tests.compat.api_tool import Record
-
-# The option also takes "auto", so the same default is now stored as text.
-SLOTS_AS_TEXT = {f"agentnode {one} --slots: default was 1, is '1'" for one in ("run", "exec")}
-# Differences that the comparison sees although old calls work. The tests below show that they do.
-HARMLESS = {
-    "0.1.0": {
-        *SLOTS_AS_TEXT,
-        *(
-            f"agentnode.config:WorkerConfig: {name}_ms is not argument {number}"
-            for number, name in enumerate(
-                (
-                    "lease_ttl",
-                    "drain_timeout",
-                    "cancel_grace",
-                    "checkpoint_delay",
-                    "connect_timeout",
-                ),
-                5,
-            )
-        ),
-        *(
-            f"agentnode.context:{context}.once: {problem}"
-            for context in ("TaskContext", "AsyncTaskContext")
-            for problem in ("name is not argument 1", "act is not argument 2")
-        ),
-        # These defaults apply later now, if the environment or the data directory names no other.
-        "agentnode exec --endpoints: default was '127.0.0.1:7400', is None",
-        "agentnode run --endpoints: default was '127.0.0.1:7400', is None",
-        "coord dev --base-port: default was 7400, is None",
-        "coord dev --nodes: default was 3, is None",
-        "coord.client.client:Client: the default of endpoints was '127.0.0.1:7400', is None",
-        "coord.client.sync:Client: the default of endpoints was '127.0.0.1:7400', is None",
-    },
-    "0.2.0": SLOTS_AS_TEXT,
-    "0.3.0": SLOTS_AS_TEXT,
-    "0.4.0": set(),
-    "0.5.0": set(),
-    "0.6.0": set(),
-    "0.7.0": set(),
-    "0.8.0": set(),
-}
-# A documented correction: these listings were cut silently, and now return everything by default.
-COMPLETE_LISTING = re.compile(
-    r"coord\.client[\w.]*:(?!History)\w+\."
-    r"(list|list_users|list_tokens|list_definitions|approvals|dead_letters|history|keys|waiters): "
-    r"the default of (limit|most) was \d+, is None"
-)
+from tests.support.old_build import LAST_RELEASE
 
 
-def released(version: str) -> Record:
-    return json.loads(Path(__file__).with_name("api").joinpath(f"{version}.json").read_bytes())
+def released(suffix: str = "") -> Record:
+    file = Path(__file__).with_name("api") / f"{LAST_RELEASE}{suffix}.json"
+    return json.loads(file.read_bytes())
 
 
 @pytest.fixture(scope="module")
@@ -83,14 +37,12 @@ def offered() -> Record:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", HARMLESS)
-def test_everything_released_is_still_offered(version: str, offered: Record) -> None:
-    found = api_tool.breaks(released(version), offered)
-    assert {one for one in found if not COMPLETE_LISTING.fullmatch(one)} == HARMLESS[version]
+def test_everything_released_is_still_offered(offered: Record) -> None:
+    assert list(api_tool.breaks(released(), offered)) == []
 
 
 def breaks_of(name: str, offered: Record) -> list[str]:
-    return list(api_tool.breaks({name: released("0.1.0")[name]}, offered))
+    return list(api_tool.breaks({name: released()[name]}, offered))
 
 
 @pytest.mark.parametrize(
@@ -153,7 +105,7 @@ def test_old_paths_lead_to_the_same_objects() -> None:
     assert not hasattr(coord.client, "nothing")
 
 
-def test_defaults_that_apply_later_are_unchanged() -> None:
+def test_defaults_that_the_record_lacks_are_unchanged() -> None:
     assert (DEFAULT_ENDPOINTS, DEFAULT_NODES, DEFAULT_BASE_PORT) == ("127.0.0.1:7400", 3, 7400)
 
 

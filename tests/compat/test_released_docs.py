@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.snippet_tests import snippet_tests
-from tests.support.old_build import RELEASES, ROOT, why_missing
+from tests.support.old_build import LAST_COMMIT, ROOT, why_missing
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1_800)]
 
@@ -41,27 +41,19 @@ TESTS = {
 FOLDERS = ("adapters", "e2e", "integration", "security", "typescript", "unit", "web")
 # This runs no snippet. It compares a page with the doctor's checks, to which a release may add.
 NO_SNIPPET = "tests/unit/cli/test_doctor.py::test_every_check_is_tested_and_documented"
-# The release's test helpers import this private constant, which has moved. No page or example does.
-MOVED = (
-    "from coord.client import journal_types\n"
-    "from coord.common import released_messages\n"
-    "journal_types.CHANGED_REASON = released_messages.CHANGED\n"
-)
 
 
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The release's manual, examples and tests, with links to the rest of this checkout."""
-    commit = [*RELEASES.values()][-1]
-    if why := why_missing(commit):
+    if why := why_missing(LAST_COMMIT):
         pytest.skip(why)
     folder = tmp_path_factory.mktemp("docs")
-    archive = subprocess.check_output(["git", "archive", commit, *RELEASED], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", LAST_COMMIT, *RELEASED], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     for path in ROOT.iterdir():
         if path.name not in (*RELEASED, ".git"):
             (folder / path.name).symlink_to(path)
-    (folder / "moved_names.py").write_text(MOVED)
     return folder
 
 
@@ -81,7 +73,7 @@ def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) 
 def run(tree: Path, tests: list[str]) -> None:
     options = ["-q", "--tb=short", "--show-capture=no", "-pno:cacheprovider", "-mnot long"]
     ended = subprocess.run(
-        [sys.executable, "-m", "pytest", "-pmoved_names", *options, *tests],
+        [sys.executable, "-m", "pytest", *options, *tests],
         cwd=tree,
         env=os.environ | {"PYTHONPATH": str(tree)},
         capture_output=True,

@@ -1,4 +1,4 @@
-"""Unchanged programs keep the right results that they got on a release.
+"""Unchanged programs end no worse than they did on the last release.
 
 The programs are in `released_programs/programs/`. To investigate a failure, and to update the
 record after adding or editing a program:
@@ -17,14 +17,7 @@ from typing import Any
 import pytest
 
 from agentnode import Context, PermanentError
-from tests.compat.released_programs.comparison import (
-    COMMITS,
-    read_record,
-    regressions,
-    right_on,
-    run_on,
-    summarize,
-)
+from tests.compat.released_programs.comparison import read_record, regressions, run_on, summarize
 from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import QUICK_STRIDE, Outcome, crash_names, run_program
 from tests.support.old_build import Build
@@ -38,7 +31,7 @@ def names_in(topic: str) -> list[str]:
 
 
 async def regressions_of(name: str, stride: int = 1) -> list[str]:
-    found = regressions(name, await run_program(name, stride), RECORD[name])
+    found = regressions(await run_program(name, stride), RECORD[name])
     return [f"{name}, {line}" for line in found]
 
 
@@ -57,38 +50,34 @@ async def test_programs_keep_their_results_under_every_fault(topic: str) -> None
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", COMMITS)
 @pytest.mark.parametrize("topic", TOPICS)
-def test_the_record_matches_the_releases(
-    releases: dict[str, Build], topic: str, commit: str
-) -> None:
-    results = run_on(releases[commit], names_in(topic))
+def test_the_record_matches_the_release(old: Build, topic: str) -> None:
+    results = run_on(old, names_in(topic))
     assert {name: summarize(outcomes) for name, outcomes in results.items()} == {
-        name: RECORD[name][commit] for name in names_in(topic)
+        name: RECORD[name] for name in names_in(topic)
     }
 
 
 def test_the_record_lists_every_program() -> None:
     assert RECORD.keys() == PROGRAMS.keys()
-    assert all(tuple(summaries) == COMMITS for summaries in RECORD.values())
 
 
-def test_a_fault_counts_if_either_release_was_right() -> None:
-    right, wrong = Outcome("right"), Outcome("wrong")
-    summaries = {
-        "old": summarize({"none": right, "outage 1": wrong, "outage 2": wrong}),
-        "new": summarize({"none": wrong, "outage 1": right, "outage 2": wrong}),
+@pytest.mark.parametrize(
+    ("verdict", "regressed"),
+    [
+        ("right", []),
+        ("stopped", ["outage 1"]),
+        ("wrong", ["none", "outage 1", "a new crash point"]),
+    ],
+)
+def test_only_a_worse_verdict_is_a_regression(verdict: Any, regressed: list[str]) -> None:
+    before = {
+        "none": Outcome("stopped"),
+        "outage 1": Outcome("right"),
+        "outage 2": Outcome("wrong"),
     }
-    faults = "none", "outage 1", "outage 2", "a new crash point"
-    assert [right_on(summaries, fault) for fault in faults] == [["old"], ["new"], [], ["old"]]
-
-
-def test_only_the_exception_may_stop_and_nothing_may_go_wrong() -> None:
-    summaries = {"old": {"all except": []}}
-    ordinary, exception = "plain_handler", "signal_unless_approved"
-    assert regressions(ordinary, {"none": Outcome("stopped")}, summaries)
-    assert not regressions(exception, {"none": Outcome("stopped")}, summaries)
-    assert regressions(exception, {"none": Outcome("wrong")}, summaries)
+    now = dict.fromkeys([*before, "a new crash point"], Outcome(verdict))
+    assert [line.partition(":")[0] for line in regressions(now, summarize(before))] == regressed
 
 
 def test_a_ledger_may_repeat_only_what_is_harmless_or_was_lost() -> None:

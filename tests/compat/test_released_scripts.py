@@ -1,4 +1,4 @@
-"""Scripts and programs of 0.8.0 that a change once broke, on inputs that are easy to overlook."""
+"""Released scripts and programs that a change once broke, on inputs that are easy to overlook."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from coord.common.released_messages import LOST_LOCK
 from coord.common.terminal.stdout import complete_output
 from coord.integrations.mcp.worker import _shown
 from coord.testing import LocalCluster
-from tests.support.old_build import NEW, RELEASES, extract, why_missing
+from tests.support.old_build import NEW, Build
 from tests.support.pages import Shell
 
 Coord = Callable[..., Awaitable[Any]]
@@ -47,11 +47,8 @@ def coord(cluster: LocalCluster) -> Coord:
 
 
 @pytest.mark.slow
-def test_a_released_tuple_can_still_be_unpacked(tmp_path: Path) -> None:
-    commit = [*RELEASES.values()][-1]
-    if why := why_missing(commit):
-        pytest.skip(why)
-    before = json.loads(extract(commit, tmp_path).run("-c", LIST_TUPLES))
+def test_a_released_tuple_can_still_be_unpacked(old: Build) -> None:
+    before = json.loads(old.run("-c", LIST_TUPLES))
     now = json.loads(NEW.run("-c", LIST_TUPLES))
     assert "coord.client.RunChange" in before
     assert {name: now[name] for name in before} == before

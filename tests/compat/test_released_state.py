@@ -1,4 +1,4 @@
-"""The state that an agent of a release has stored, after a deploy has renamed a field."""
+"""The state that an agent of the last release has stored, after a deploy has renamed a field."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.support.old_build import NEW
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 APP = """
 from pydantic import BaseModel
@@ -32,27 +32,17 @@ async def wallet(ctx: Context, state: Wallet = Wallet()) -> None:
 """
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [
-        "1a8ec2bd",
-        *(
-            pytest.param(one, marks=pytest.mark.long)
-            for one in ("7790d73a", "c3f079b5", "f16c0d98", "003ef9ed", "9004cdcd")
-        ),
-    ],
-)
-async def test_a_renamed_field_parks_the_agent_until_a_rollback(releases, commit, tmp_path):
+async def test_a_renamed_field_parks_the_agent_until_a_rollback(old, tmp_path):
     (tmp_path / "before.py").write_text(APP, "utf-8")
     (tmp_path / "after.py").write_text(APP.replace("credit", "balance"), "utf-8")
     async with local_node() as node, Client(node.address) as client:
         site, tasks = Site(node, client, tmp_path), node.server.backend.state.tasks
-        async with site.working(releases[commit], "before.py"):
+        async with site.working(old, "before.py"):
             await client.mailboxes.request("wallet/ann", 500, wait_ms=60_000)
             await eventually(lambda: all(one.wait for one in tasks.values()))
         await client.mailboxes.send("wallet/ann", 1)
         async with site.working(NEW, "after.py"):
             await eventually(lambda: any(map(parked_reason, tasks.values())))
         assert "would drop the field 'credit'" in (await client.tasks.list("default"))[0].parked
-        async with site.working(releases[commit], "before.py"):
+        async with site.working(old, "before.py"):
             assert (await client.mailboxes.request("wallet/ann", 20, wait_ms=60_000)).json() == 521

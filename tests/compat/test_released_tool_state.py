@@ -1,4 +1,4 @@
-"""This build finds shared objects at the places that a worker of 0.7.0 has recorded."""
+"""This build and the last release find shared objects at the places that the other has recorded."""
 
 import asyncio
 import json
@@ -6,17 +6,17 @@ import json
 import pytest
 
 from tests.support.extras import needs_extra
-from tests.support.old_build import NEW, RELEASES, ROOT
+from tests.support.old_build import NEW, ROOT
 from tests.support.rpc import local_node
 
 needs_extra("pydantic-ai")
-pytestmark = pytest.mark.slow
-APP, OLD = str(ROOT / "tests/compat/tool_state_app.py"), RELEASES["0.7.0"]
+pytestmark = pytest.mark.long
+APP = str(ROOT / "tests/compat/tool_state_app.py")
 
 
-@pytest.mark.parametrize("is_rollback", [False, pytest.param(True, marks=pytest.mark.long)])
-async def test_stored_objects_stay_shared(releases, is_rollback):
-    first, second = (NEW, releases[OLD]) if is_rollback else (releases[OLD], NEW)
+@pytest.mark.parametrize("is_rollback", [False, True])
+async def test_stored_objects_stay_shared(old, is_rollback):
+    first, second = (NEW, old) if is_rollback else (old, NEW)
     async with local_node() as node:
         task_id = (await asyncio.to_thread(first.run, APP, node.address)).splitlines()[-1]
         output = await asyncio.to_thread(second.run, APP, node.address, task_id)

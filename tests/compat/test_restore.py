@@ -1,4 +1,4 @@
-"""Restoring the state of a release, while one of its nodes is still running."""
+"""Restoring the state of the last release, while one of its nodes is still running."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client
-from coord.core.base.levels import RESTORE_LEVEL
 from coord.localcluster import LocalCluster
 from tests.support.coord_command import coord_here
 from tests.support.faults import config_of
@@ -37,8 +36,7 @@ async def check_restored(cluster: LocalCluster, level: int) -> None:
         assert await client.cluster.resume()
         (task,) = await client.tasks.claim(["q"])
         assert (task.payload, task.attempt) == (b"payload" * 500, 1)
-        if cluster.credentials_file is not None:
-            assert "restore" in [one.action for one in (await client.auth.audit()).records]
+        assert "restore" in [one.action for one in (await client.auth.audit()).records]
 
 
 def test_old_credentials_work_and_an_old_node_is_kept_out(
@@ -59,7 +57,7 @@ def test_old_credentials_work_and_an_old_node_is_kept_out(
             shutil.rmtree(cluster.data_directory(node_id))
             config, file = str(config_of(cluster, node_id)), json.loads(made.stdout)["path"]
             done = coord_here(capsys, "backup", "restore", file, "--config", config)
-            assert (f"rises from {old.level} to" in done.stdout) == (old.level < RESTORE_LEVEL)
+            assert "rises from" not in done.stdout
 
         restore(leader)
         with mixed.alone(leader, NEW) as log:
@@ -74,6 +72,6 @@ def test_old_credentials_work_and_an_old_node_is_kept_out(
         restore(second)
         restore(left)
         mixed.start_all(NEW)
-        asyncio.run(check_restored(cluster, max(old.level, RESTORE_LEVEL)))
+        asyncio.run(check_restored(cluster, old.level))
     finally:
         cluster.down(grace_ms=0)

@@ -35,7 +35,7 @@ from tests.compat.test_released_continuous_backup import until_stored
 from tests.support.backups import verified
 from tests.support.faults import STEADY, config_of, endpoints, equal_digests, lead
 from tests.support.mixed_cluster import MixedCluster
-from tests.support.old_build import NEW, RELEASES, Build
+from tests.support.old_build import NEW, Build
 from tests.support.ports import free_ports
 from tests.support.probes import until_probe
 from tests.support.waiting import eventually
@@ -154,14 +154,8 @@ class Operator(Site):
         await self._start(node_id, self.nodes.builds[node_id])
 
     async def _start(self, node_id: str, build: Build) -> None:
-        """An older node is ready before the others can reach it, so their logs must show that."""
-        logs = [self.cluster.log_path(one) for one in self.cluster.node_ids if one != node_id]
-        sizes = {log: log.stat().st_size for log in logs}
-        line = re.compile(f"peer_connected .*peer_id={node_id}".encode())
         await asyncio.to_thread(self.nodes.start, node_id, build)
         await until_probe(urlsplit(self.cluster.metrics_urls[node_id]).port, "/readyz")
-        if build is not NEW:
-            await eventually(lambda: all(line.search(log.read_bytes(), sizes[log]) for log in logs))
 
     async def shut_down(self) -> None:
         """Compare the cluster with the ledger, and then lose all its disks."""
@@ -246,19 +240,14 @@ class Operator(Site):
 
 
 @pytest.fixture
-def last(releases: dict[str, Build]) -> Build:
-    return releases[RELEASES["0.8.0"]]
-
-
-@pytest.fixture
 async def operator(
-    last: Build, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    old: Build, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Operator]:
     create_key(key_file := tmp_path / "backup.key")
     settings = continuous_backup(tmp_path) | SETTINGS | {"backup_key_file": str(key_file)}
     async with AsyncExitStack() as stack:
         stack.callback(LocalCluster(tmp_path / "cluster").down, grace_ms=0)
-        nodes = MixedCluster(tmp_path / "cluster", last, settings, 3, metrics=True)
+        nodes = MixedCluster(tmp_path / "cluster", old, settings, 3, metrics=True)
         monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
         client = Client(endpoints(nodes.cluster), timeout_ms=120_000, session_ttl_ms=120_000)
         yield Operator(await stack.enter_async_context(client), tmp_path, stack, nodes)
@@ -282,10 +271,10 @@ async def roll(operator: Operator, build: Build, *, rebuilds: bool = False) -> N
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
 async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
-    operator: Operator, last: Build
+    operator: Operator, old: Build
 ) -> None:
     orders = 1_000
-    await operator.replace_application(last, orders)
+    await operator.replace_application(old, orders)
     async with operator.holding_locks():
         async with operator.stage("release"):
             await operator.let_lead("n3")
@@ -298,15 +287,15 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
             await operator.rebuild("n2")  # the leader, and the last founder with its first disk
             await operator.let_lead("n2")
         async with operator.stage("rollback"):
-            await operator.replace_application(last, orders)
-            await roll(operator, last)
+            await operator.replace_application(old, orders)
+            await roll(operator, old)
         async with operator.stage("rolled back"):
             await operator.rebuild("n1")
             await operator.let_lead("n1")
         async with operator.stage("second upgrade"):
             await roll(operator, NEW)
             await operator.replace_application(NEW, orders)
-        assert (await operator.client.cluster.level()).level == last.level
+        assert (await operator.client.cluster.level()).level == old.level
         operator.moments["before the raise"] = now_ms()
         before_raise = [*operator.moments]
         await until_stored(operator.client, time.time_ns())
@@ -320,13 +309,13 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
     await operator.shut_down()
 
     for number, stage in enumerate(reversed(before_raise)):
-        marks = await operator.check_moment(stage, *((NEW, last) if number % 2 else (last, NEW)))
+        marks = await operator.check_moment(stage, *((NEW, old) if number % 2 else (old, NEW)))
     # A restore of the wrong moment is noticed.
     assert differences(operator.ledger.read(), marks, operator.moments["upgraded"])
     await operator.check_moment("raised", NEW)
     # The release cannot read the log file that contains the raise, even for the earlier writes in
     # it. But it restores the backup that this build makes of them.
-    marks = await operator.marks_in(await operator.build_backup(NEW, raising_ms), last)
+    marks = await operator.marks_in(await operator.build_backup(NEW, raising_ms), old)
     assert differences(operator.ledger.read(), marks, raising_ms) == []
 
     # The whole log, which both builds have written, leads to the same state as its last part.
@@ -334,7 +323,7 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
     latest, replayed, partly_replayed, until_raise = await asyncio.gather(
         operator.build_backup(NEW),
         operator.build_backup(NEW, source=first),
-        operator.build_backup(last, operator.moments["before the raise"], first),
+        operator.build_backup(old, operator.moments["before the raise"], first),
         operator.build_backup(NEW, operator.moments["before the raise"], first),
     )
     assert operator.digest(replayed) == operator.digest(latest)
@@ -346,16 +335,16 @@ async def test_a_rolling_upgrade_its_rollback_and_a_second_upgrade_lose_nothing(
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_the_release_restores_what_a_rebuilt_node_of_this_build_has_backed_up(
-    operator: Operator, last: Build
+    operator: Operator, old: Build
 ) -> None:
-    await operator.replace_application(last, 20)
+    await operator.replace_application(old, 20)
     await operator.replace("n1", NEW)
     await operator.rebuild("n1")
     await operator.let_lead("n1")
-    await operator.replace("n1", last)
+    await operator.replace("n1", old)
     await operator.let_lead("n1")
     await operator.shut_down()
-    await operator.restore_cluster(await operator.build_backup(last), last)
+    await operator.restore_cluster(await operator.build_backup(old), old)
     await check_planted_loss(operator)
 
 

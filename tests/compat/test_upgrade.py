@@ -1,4 +1,4 @@
-"""Upgrades from each release, with real processes, under load and with work in flight."""
+"""Upgrades from the last release, with real processes, under load and with work in flight."""
 
 from __future__ import annotations
 
@@ -31,29 +31,21 @@ from tests.compat.rolling import Start, raised, roll, roll_back, under_load, ver
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
 from tests.support.faults import endpoints, lead
 from tests.support.mixed_cluster import MixedCluster
-from tests.support.old_build import NEW, RELEASES, Build
+from tests.support.old_build import NEW, Build
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True), [3]))
-IN_CI = [
-    ("0.1.0", "killed", False, 1),
-    ("0.2.0", "killed", True, 1),
-    ("0.4.0", "killed", True, 1),
-    ("0.8.0", "rolling", True, 3),
-]
+IN_CI = ("rolling", True)
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
 
 
 async def refused_again(nodes: MixedCluster, node_id: str, old: Build) -> None:
     """A node that is started with the old build after the level was raised says why it cannot take
-    part: its format, snapshot, log, peers or replaced certificate tell."""
+    part: its log, snapshot or peers tell."""
     await asyncio.to_thread(nodes.cluster.stop, node_id)
-    known = f"feature levels? (up to )?{old.level}"
-    stored = "IDENTITY has format 2|state format 2|command kind|lacks the extended key usage"
-    why = re.compile(f"{stored}|supports {known}|supports levels up to")
+    why = re.compile(f"supports (feature )?levels? (up to )?{old.level}")
     with nodes.alone(node_id, old) as log:
         await eventually(lambda: why.search(log.read_text()), 60, f"an explanation in {log}")
 
@@ -79,7 +71,7 @@ async def tasks_in_flight(client: Client) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def large_values_in_flight(client: Client) -> AsyncIterator[None]:
-    """Values that the release kept in memory move to disk, and their keys still match."""
+    """Values on disk stay readable, and their idempotency keys still match."""
     payloads = {f"k{number}": f"{number} ".encode() * 150_000 for number in range(6)}
     ids = [
         (await client.tasks.submit("large", payload, idempotency_key=key)).task_id
@@ -97,18 +89,14 @@ async def large_values_in_flight(client: Client) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def handler_in_flight(client: Client, old: Build, file: Path) -> AsyncIterator[None]:
-    """An agent of the release runs a handler halfway, and today's agent finishes it. Release 0.1.0
-    had neither steps nor waits, so the handler fails there after its effect."""
-    nodes, has_journal = ",".join(client.endpoints), bool(old.level)
-    task_id = await submit_order(client, file, step=has_journal, wait=True)
+    """An agent of the release runs a handler halfway, and today's agent finishes it."""
+    task_id = await submit_order(client, file, wait=True)
     with agent_of(old) as agent:
-        async with agent.working(nodes, "old"):
-            await reaches(client, task_id, TaskState.SUSPENDED if has_journal else TaskState.DEAD)
+        async with agent.working(",".join(client.endpoints), "old"):
+            await reaches(client, task_id, TaskState.SUSPENDED)
     done = lines_of(file)
-    assert "paid" in done
+    assert done == ["priced", "paid"]
     yield
-    if not has_journal:
-        await client.tasks.retry(task_id)
     await client.tasks.signal(task_id, "approval", "yes")
     worker = Worker(client, RegistryRunner(registry), WorkerConfig(("orders",)))
     async with asyncio.TaskGroup() as group:
@@ -156,23 +144,16 @@ def restart(nodes: MixedCluster, *, killed: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("release", "how", "snapshots", "size"),
+    ("how", "snapshots"),
     [
-        pytest.param(*case, marks=pytest.mark.slow if case in IN_CI else pytest.mark.long)
-        for case in dict.fromkeys(IN_CI + MATRIX)
+        pytest.param(*case, marks=pytest.mark.slow if case == IN_CI else pytest.mark.long)
+        for case in product(("stopped", "killed", "rolling"), (False, True))
     ],
 )
 async def test_an_upgrade_loses_nothing(
-    start: Start,
-    releases: dict[str, Build],
-    tmp_path: Path,
-    release: str,
-    how: str,
-    snapshots: bool,
-    size: int,
+    start: Start, old: Build, tmp_path: Path, how: str, snapshots: bool
 ) -> None:
-    old = releases[RELEASES[release]]
-    nodes = start(old, snapshots, size)
+    nodes = start(old, snapshots, 3)
     cluster = nodes.cluster
     async with contextlib.AsyncExitStack() as stack:
         enter = stack.enter_async_context
@@ -180,9 +161,8 @@ async def test_an_upgrade_loses_nothing(
         await enter(tasks_in_flight(client))
         await enter(large_values_in_flight(client))
         await enter(handler_in_flight(client, old, tmp_path / "order"))
-        if old.level:
-            await enter(workflow_in_flight(client))
-            await enter(user_in_flight(client))
+        await enter(workflow_in_flight(client))
+        await enter(user_in_flight(client))
         async with under_load(nodes) as load:
             await works(*load)
             for address in cluster.endpoints:
@@ -197,7 +177,7 @@ async def test_an_upgrade_loses_nothing(
                 assert bool((await client.cluster.node_status(address)).snapshot_index) == snapshots
             await raised(cluster, old)
             await works(*load)
-        assert await versions(cluster.endpoints[0]) == [version("coord-store")] * size
+        assert await versions(cluster.endpoints[0]) == [version("coord-store")] * 3
 
 
 @asynccontextmanager
@@ -257,17 +237,10 @@ async def check_every_tick_ran_once(client: Client) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("release", "ending"),
-    [
-        *product(["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], ["raise", "stay"]),
-        ("0.8.0", "rollback"),
-    ],
-)
+@pytest.mark.parametrize("ending", ["raise", "rollback"])
 async def test_work_of_every_kind_survives_a_rolling_upgrade(
-    start: Start, releases: dict[str, Build], release: str, ending: str
+    start: Start, old: Build, ending: str
 ) -> None:
-    old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     addresses = endpoints(nodes.cluster)
     in_flight.paid.clear()
@@ -276,7 +249,7 @@ async def test_work_of_every_kind_survives_a_rolling_upgrade(
             await roll(nodes, old, load)
             if ending == "raise":
                 await raised(nodes.cluster, old)
-            elif ending == "rollback":
+            else:
                 await roll_back(nodes, old, load)
             await released.check_stored_data(client, facts)
             await released.check_holders_continue(client, facts)

@@ -22,7 +22,7 @@ from coord.client import Client, TaskState
 from tests.compat.rolling import Start
 from tests.compat.staged_upgrade import STAGES, Site, upgrade
 from tests.support.faults import endpoints, equal_digests
-from tests.support.old_build import RELEASES, Build
+from tests.support.old_build import Build
 
 
 class Story(NamedTuple):
@@ -155,11 +155,9 @@ def test_a_planted_event_is_caught(tmp_path: Path, event: str, edition: str) -> 
 @pytest.mark.long
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("ending", ["rollback", "raise"])
-@pytest.mark.parametrize("release", ["0.7.0", "0.8.0"])
 async def test_pinned_and_paused_runs_survive_a_rolling_upgrade(
-    start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
+    start: Start, old: Build, tmp_path: Path, ending: str
 ) -> None:
-    old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     async with (
         Client(endpoints(nodes.cluster), timeout_ms=60_000) as client,

@@ -18,7 +18,7 @@ from coord.client import Client, LimitBudget, TaskState
 from tests.compat.rolling import Start
 from tests.compat.staged_upgrade import STAGES, Site, upgrade
 from tests.support.faults import endpoints, equal_digests
-from tests.support.old_build import RELEASES, Build
+from tests.support.old_build import Build
 
 pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(1_200)]
 
@@ -117,11 +117,9 @@ class KeptSite(Site):
 
 
 @pytest.mark.parametrize("ending", ["rollback", "raise"])
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0", "0.8.0"])
 async def test_running_work_survives_the_replacement_of_nodes_and_workers(
-    start: Start, releases: dict[str, Build], tmp_path: Path, release: str, ending: str
+    start: Start, old: Build, tmp_path: Path, ending: str
 ) -> None:
-    old = releases[RELEASES[release]]
     nodes = start(old, True, 3)
     async with (
         Client(endpoints(nodes.cluster), timeout_ms=60_000) as client,

@@ -1,4 +1,4 @@
-"""The application of `test_upgrade_workers.py`. It uses only what release 0.6.0 offers.
+"""The application of `test_upgrade_workers.py`. It uses only what the last release offers.
 
 Each deploy replaces the word EDITION. The ledger and the gates are files in the folder WORLD."""
 
@@ -105,7 +105,7 @@ async def ask(model: str, messages: list) -> ChatCompletion:
 
 @agent.task()
 async def converse(ctx: Context, prompt: str, turns: int) -> None:
-    """The releases treat the variable and the response's omitted fields differently."""
+    """Its steps take an environment variable, and a response with omitted fields."""
     messages = [{"role": "user", "content": prompt}]
     for _ in range(turns):
         response = await ctx.step(ask, os.environ["DEFAULT_MODEL"], messages)

@@ -9,7 +9,6 @@ import pytest
 
 from tests.support.containers import ROOT, tool
 from tests.support.moving_pods import OLD_ADDRESSES
-from tests.support.old_build import NEW
 from tests.support.stale_resolvers import restart_behind_a_stale_resolver
 from tests.support.typescript import needs_typescript
 
@@ -17,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 async def test_a_restarted_node_is_ready_only_when_its_peers_reach_it(tmp_path):
-    await restart_behind_a_stale_resolver(tmp_path, NEW, stale_s=2)
+    await restart_behind_a_stale_resolver(tmp_path, stale_s=2)
 
 
 @pytest.mark.long

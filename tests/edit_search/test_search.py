@@ -1,12 +1,8 @@
-"""The edit search finds no fault in today's code, and finds the known faults of release 0.4.0.
+"""The edit search finds no fault in today's code.
 
 The release gate also runs the long tests that are marked as slow."""
 
 import ast
-import os
-import re
-import subprocess
-import sys
 from fnmatch import fnmatchcase
 
 import pytest
@@ -14,18 +10,9 @@ import pytest
 from tests.edit_search import documented, edits
 from tests.edit_search.search import Search, programs, sample
 from tests.edit_search.source import remove_files
-from tests.support.old_build import RELEASES, ROOT, extract, why_missing
 
 # An edit can delete the statement that awaits a call.
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-
-# Patterns of the lines that the search prints.
-RELEASED_FAULTS = {
-    "a raised limit pays a rejected refund": "rejected_action *.refund_with_limit/reject/*/raise:*",
-    "a renamed child runs again": "action_repeated *.fan_out/*/rename:fulfil",
-    "one key pays only the first order": "wrong_outcome *.loop_with_one_key/*/none",
-    "a lambda gets its neighbor's outcome": "wrong_outcome *.lambdas/*/delete:*+rename-variables",
-}
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -95,24 +82,3 @@ def test_an_edit_changes_the_source(edit, expected):
     trees = filter(None, (edits.apply(program.text, program.handler, name) for name in names))
     assert expected not in " ".join(program.text.split())
     assert any(expected in " ".join(ast.unparse(tree).split()) for tree in trees)
-
-
-@pytest.mark.long
-@pytest.mark.timeout(1_800)
-def test_the_faults_of_a_release_are_found(tmp_path):
-    """The search gets every program of the corpus and every edit, and stops at each suspension."""
-    if why := why_missing(RELEASES["0.4.0"]):
-        pytest.skip(why)
-    old = extract(RELEASES["0.4.0"], tmp_path)
-    selection = ["all", "--programs", "corpus.*", "--stops", "suspend", "--show", "0"]
-    ended = subprocess.run(
-        [sys.executable, "-m", "tests.edit_search", *selection],
-        env={**os.environ, **old.variables, "PYTHONPATH": f"{old.root}{os.pathsep}{ROOT}"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert re.search(r"^faults: ", ended.stdout, re.MULTILINE), ended.stderr[-4_000:]
-    lines = ended.stdout.splitlines()
-    for fault, pattern in RELEASED_FAULTS.items():
-        assert any(fnmatchcase(line, pattern) for line in lines), f"not found: {fault}"

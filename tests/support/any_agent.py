@@ -45,9 +45,9 @@ def agent_of(build: Build) -> Iterator[AnyAgent]:
             process.kill()
 
 
-async def submit_order(client: Client, file: Path, **options: bool) -> str:
+async def submit_order(client: Client, file: Path, *, wait: bool = False) -> str:
     """Submit a task for such an agent, and return its id."""
-    payload = json.dumps({"file": str(file), **options}).encode()
+    payload = json.dumps({"file": str(file), "wait": wait}).encode()
     return (await client.tasks.submit("orders", payload, type="order")).task_id
 
 

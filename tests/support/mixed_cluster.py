@@ -14,7 +14,6 @@ import psutil
 
 from coord.client import Client
 from coord.client.transport.errors import CoordError, FailedPreconditionError
-from coord.core.base.levels import AUTH_LEVEL, WORKFLOW_LEVEL
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.localcluster.ports import free_base_port
@@ -45,14 +44,6 @@ def _starting(build: Build) -> Iterator[None]:
                 os.environ[name] = value
 
 
-# Release 0.1.0 starts its nodes with an option that conda's Python lacks.
-_WITHOUT_SETSID = """
-import os
-spawn = os.posix_spawn
-os.posix_spawn = lambda *arguments, setsid, **options: spawn(*arguments, setpgroup=0, **options)
-"""
-
-
 class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
@@ -64,18 +55,17 @@ class MixedCluster:
         size: int,
         **more: bool,
     ) -> None:
-        """Let the build set up and start the nodes, with TLS and users if it has them. `more` has
-        further options of its `LocalCluster`."""
-        more |= {"secure": True} if build.level >= AUTH_LEVEL else {}
+        """Let the build set up and start the nodes, with TLS and users. `more` has further options
+        of its `LocalCluster`."""
+        more["secure"] = True
         options = {"nodes": size, "base_port": free_base_port(size), "settings": settings, **more}
         made = f"LocalCluster({str(directory)!r}, **{options!r})"
         self.cluster = cluster = LocalCluster(directory, settings=settings)
-        self.level = build.level  # the feature level at which the cluster starts
         self.builds: dict[str, Build] = {}
         try:
-            before = "" if build.level else _WITHOUT_SETSID
+            before = ""
             if size > 1 and build not in _compiled:  # or each node would compile its modules
-                before += "import coord.node.serve; " if build.level else "import coord.serve; "
+                before = "import coord.node.serve; "
                 _compiled.add(build)
             build.run("-c", f"{before}from coord.localcluster import *; {made}.up()")
             self._note(*cluster.node_ids, build=build)
@@ -131,11 +121,10 @@ class MixedCluster:
 
 class Churn:
     """Locks that are waited for, leases that run out, dead letters and redrives,
-    transactions, deletes and compactions. If the feature level allows it, also workflows, limits,
-    steps and effects. The digests of the nodes are compared afterwards."""
+    transactions, deletes, compactions, workflows, limits, steps and effects. The digests of the
+    nodes are compared afterwards."""
 
-    def __init__(self, cluster: LocalCluster, level: int) -> None:
-        self._has_workflows = level >= WORKFLOW_LEVEL
+    def __init__(self, cluster: LocalCluster) -> None:
         self._endpoints = endpoints(cluster)
         self._stopping = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -169,8 +158,7 @@ class Churn:
         async with Client(self._endpoints, name=f"churn-{number}") as client:
             try:
                 await self._round(client, number, turn)
-                if self._has_workflows:
-                    await self._workflow_round(client, number, turn)
+                await self._workflow_round(client, number, turn)
                 self.rounds += 1
             except CoordError:
                 await asyncio.sleep(0.05)

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from coord.client import Client
-from tests.support.old_build import NEW, Build
+from tests.support.old_build import NEW
 from tests.support.ports import free_ports
 from tests.support.probes import probe, until_probe
 
@@ -45,7 +45,7 @@ class _Cluster:
             (draft := self._folder / "draft").write_text(json.dumps(self._hosts[resolver]))
             draft.replace(self._folder / f"{resolver}.hosts")
 
-    def start(self, name: str, build: Build, ip_address: str) -> None:
+    def start(self, name: str, ip_address: str) -> None:
         members = (
             f"--member={one}={one}.test:{self._peer_port[one]},127.0.0.1:{self.client_port[one]}"
             for one in _NODES
@@ -57,7 +57,7 @@ class _Cluster:
             f"--set=http_listen=127.0.0.1:{self.http_port[name]}",
             "--set=election_timeout_ms=2000",  # so that a busy machine does not change the leader
         ]
-        variables = {**build.variables, "TEST_HOSTS": str(self._folder / f"{name}.hosts")}
+        variables = {**NEW.variables, "TEST_HOSTS": str(self._folder / f"{name}.hosts")}
         self.processes[name] = subprocess.Popen(command, env={**os.environ, **variables})
 
     async def stop(self, name: str) -> None:
@@ -65,16 +65,16 @@ class _Cluster:
         assert await asyncio.to_thread(self.processes[name].wait) == 0
 
 
-async def restart_behind_a_stale_resolver(folder: Path, build: Build, stale_s: float) -> None:
-    """Start a cluster of `build`, and restart a follower with today's build. It must not be ready
-    while the other follower resolves its old address, and the two must then elect a leader."""
+async def restart_behind_a_stale_resolver(folder: Path, stale_s: float) -> None:
+    """Start a cluster, and restart a follower at a new address. It must not be ready while the
+    other follower resolves its old address, and the two must then elect a leader."""
     cluster = _Cluster(folder)
     endpoints = [f"127.0.0.1:{port}" for port in cluster.client_port.values()]
     try:
         for name in _NODES:
             cluster.publish(name, _OLD_IP, *_NODES)
         for name in _NODES:
-            cluster.start(name, build, _OLD_IP)
+            cluster.start(name, _OLD_IP)
         for port in cluster.http_port.values():
             await until_probe(port, "/readyz")
         async with Client(endpoints, timeout_ms=60_000) as client:
@@ -82,7 +82,7 @@ async def restart_behind_a_stale_resolver(folder: Path, build: Build, stale_s: f
             moved, stale = (name for name in _NODES if name != leader)
             await cluster.stop(moved)
             cluster.publish(moved, _NEW_IP, leader, moved)
-            cluster.start(moved, NEW, _NEW_IP)
+            cluster.start(moved, _NEW_IP)
             await _stays_unready(cluster.http_port[moved], f"a connection from {stale}", stale_s)
             cluster.publish(moved, _NEW_IP, stale)
             await until_probe(cluster.http_port[moved], "/readyz")

@@ -1,10 +1,5 @@
 """This build continues the chats of the releases: see `tests/compat/in_flight_frameworks.py`."""
 
-import asyncio
-import json
-import os
-import sys
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -13,19 +8,12 @@ from tests.support.extras import needs_extra
 
 needs_extra("pydantic-ai", "openai-agents", "langgraph")
 
-from agentnode.sdk.connections import provided
-from coord.client import Client
-from coord.integrations.chat.attachments import Upload
-from coord.integrations.chat.posting import Message, post
 from tests.compat import in_flight_framework_state, in_flight_level9
-from tests.compat.in_flight import paid, until, working
+from tests.compat.in_flight import paid, working
 from tests.compat.in_flight_frameworks import ASSISTANTS, TEA, agent, chat_with
 from tests.compat.test_released_data import unpack, upgraded
 from tests.compat.test_released_level10_data import resumed
-from tests.support import chat_overlap
 from tests.support.chat import Site
-from tests.support.old_build import extract, why_missing
-from tests.support.rpc import local_node
 
 
 @pytest.mark.slow
@@ -117,65 +105,3 @@ async def test_released_turns_can_be_replaced_unless_they_have_acted(
             site = Site(in_flight_level9.shop)
             assert (await regenerate(site, "history", "history")).shown[-1] == "history"
             assert len(await site.answers()) == 1
-
-
-@asynccontextmanager
-async def released_process(folder: Path, address: str):
-    """Yield a function that sends a command to `chat_overlap` in release 0.4.0."""
-    if why := why_missing("7790d73a"):
-        pytest.skip(why)
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, chat_overlap.__file__, address),
-        env={**os.environ, "COORD_ENDPOINTS": address, **extract("7790d73a", folder).variables},
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-    )
-
-    async def ask(*command: str):
-        process.stdin.write(json.dumps(command).encode() + b"\n")
-        while not (line := await asyncio.wait_for(process.stdout.readline(), 100)).startswith(b"="):
-            assert line, "the process has ended"
-        return json.loads(line[1:])
-
-    try:
-        yield ask
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()
-
-
-@pytest.mark.slow
-async def test_processes_of_both_releases_overlap(tmp_path: Path) -> None:
-    async def task_for():
-        return chat_overlap.reply
-
-    async def is_parked() -> bool:
-        return bool((await client.tasks.get(edit.task_id)).parked)
-
-    async with (
-        asyncio.timeout(90),
-        local_node() as node,
-        Client(node.address) as client,
-        released_process(tmp_path, node.address) as old,
-    ):
-        with provided(lambda: client):
-            site = Site(chat_overlap.reply)
-            async with working(client, chat_overlap.agent):
-                assert await old("say", "a") == ["a"]
-                await site.say("ask")
-            await old("work")
-            assert (await site.decide(True)).shown[-1] == "a|ask"
-            assert (await site.say("b")).shown == ["a|ask|b"]
-
-            conversation = await chat_overlap.reply._chat.open(client, "ada")
-            message = Message("b", "ask", [Upload("application/pdf", b"%PDF-1.7")], "edit")
-            edit = await post(conversation, message, "ada", task_for)
-            await until(is_parked)  # the old worker would answer without the file
-            await old("rest")
-            async with working(client, chat_overlap.agent):
-                await site.resume()
-                await old("stop")
-                assert (await site.say("c")).shown == ["a|ask|ask+file|c"]
-            assert [one["id"] for one in (await site.messages())[::2]] == ["a", "ask", "b", "c"]
-            assert await old("questions") == ["a", "ask", "b", "ask", "c"]

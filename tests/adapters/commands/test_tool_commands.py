@@ -14,7 +14,7 @@ needs_extra("pydantic-ai", "openai-agents", "langgraph", "deepagents-tests")
 
 from coord.client import TaskState
 from tests.integration.test_stopping_work import CUT_SHORT, IN_ORDER, WAITS, deploys  # noqa: F401
-from tests.support.old_build import RELEASES, ROOT, extract, why_missing
+from tests.support.old_build import LAST_COMMIT, ROOT, extract, why_missing
 from tests.support.waiting import eventually
 
 pytestmark = [
@@ -86,15 +86,15 @@ async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_fir
     tools.check(STOPPED, CUT_SHORT)
 
 
-@pytest.mark.parametrize(
-    "strict", [pytest.param(True, marks=IN_GATE), False], ids=["strict", "default"]
-)
-async def test_the_commands_that_a_release_has_recorded_are_replayed(tools, strict):
-    if reason := why_missing(RELEASES["0.6.0"]):
+@pytest.mark.long
+@pytest.mark.gate
+@pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
+async def test_the_commands_that_the_last_release_has_recorded_are_replayed(tools, strict):
+    if reason := why_missing(LAST_COMMIT):
         pytest.skip(reason)
     base, current = tools.folder / "deploy_base.py", tools.env
     base.write_text(base.read_text().replace("strict=True", f"strict={strict}"))
-    tools.env = current | extract(RELEASES["0.6.0"], tools.folder / "old").variables
+    tools.env = current | extract(LAST_COMMIT, tools.folder / "old").variables
     async with tools.worker():
         ids = await suspend(tools, BACKENDS)
     tools.env = current

@@ -2,9 +2,8 @@
 
 import asyncio
 
-# This also runs against earlier releases, so it uses their import paths.
-from coord.codec.snapshot import with_row
 from coord.core.cluster.hold import RESTORED
+from coord.node.codec.snapshot import with_row
 from tests.combination.parts import Event
 
 

@@ -3,6 +3,7 @@
 from tests.combination.parts import Event
 from tests.combination.program import Program
 from tests.combination.world import QUEUE, WORK
+from tests.support.offline import checked
 
 
 class Crash(Event):
@@ -25,8 +26,6 @@ class Deploy(Event):
     is_rename = False
 
     async def strike(self):
-        from tests.support.offline import checked  # older releases import this module too
-
         trial = self.trial
         old, trial.program = trial.workers, Program(trial, "second", is_renamed=self.is_rename)
         report = await checked(self.client, trial.program.agent)

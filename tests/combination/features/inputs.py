@@ -1,5 +1,6 @@
 """Recorded inputs, with a prompt that grows."""
 
+from coord.client.runs.inputs import StepInputs
 from tests.combination.parts import Feature
 
 PROMPT = " ".join(map(str, range(100)))
@@ -19,8 +20,6 @@ class Inputs(Feature):
         return {"record_inputs": True}
 
     async def between_calls(self, ctx, program, answer):
-        from coord.client.runs.inputs import StepInputs  # older releases import this module too
-
         await ctx.step(_count_words, PROMPT)
         await ctx.step(_count_words, PROMPT + " more")
         entries = await self.client.journal.read(ctx.task_id)

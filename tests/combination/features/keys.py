@@ -1,7 +1,6 @@
 """A concurrency key for each tenant."""
 
-import agentnode
-from agentnode import Concurrency, key
+from agentnode import Concurrency, Debounce, key
 from tests.combination.parts import Feature
 
 
@@ -41,8 +40,8 @@ class Debounced(Feature):
     )
 
     @property
-    def options(self):  # older releases also import this module
-        return {"debounce": agentnode.Debounce(key("order.tenant"), quiet_ms=20_000)}
+    def options(self):
+        return {"debounce": Debounce(key("order.tenant"), quiet_ms=20_000)}
 
     async def took_effect(self):
         return any("superseded" in task.last_error for task in self.trial.work)

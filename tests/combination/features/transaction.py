@@ -5,6 +5,7 @@ from contextlib import nullcontext
 
 from agentnode import Retry
 from tests.combination.parts import Feature, left_out
+from tests.support.databases import sqlite
 
 
 class Transaction(Feature):
@@ -13,8 +14,6 @@ class Transaction(Feature):
     name = "transaction"
 
     async def prepare(self):
-        from tests.support.databases import sqlite  # older releases import this module too
-
         folder = self.trial.cleanup.enter_context(tempfile.TemporaryDirectory())
         self.database = self.trial.cleanup.enter_context(sqlite(folder))
         self.tried = set()  # task IDs

@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 from unittest.mock import patch
 
-from agentnode import Context
+from agentnode import Context, FileSnapshot
 from tests.combination.features.lock import Lock
 from tests.combination.parts import Feature
 
@@ -48,8 +48,6 @@ class Workspace(Feature):
         self.trial.cleanup.enter_context(patch.dict(os.environ, AGENTNODE_WORKSPACE_DIR=disk))
 
     def declare(self, program):
-        from agentnode import FileSnapshot  # older releases import this module too
-
         @program.agent.task(**program.basics)
         async def revise(ctx: Context, files: FileSnapshot) -> FileSnapshot:
             async with ctx.workspace() as root:

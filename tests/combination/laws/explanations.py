@@ -22,5 +22,5 @@ async def exactly_the_unread_signals_are_reported(trial):
 
 async def the_reason_for_a_cancellation_is_free_text(trial):
     for task in [run.tasks.get(run.root) for run in trial.runs if run.cancelled_at]:
-        if getattr(task, "error_cause", "REPORTED") != "REPORTED":  # releases lack the field
+        if task is not None and task.error_cause != "REPORTED":
             yield f"a user cancelled {task.task_id}, but its cause is {task.error_cause!r}"

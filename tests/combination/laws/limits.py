@@ -10,7 +10,7 @@ async def the_sum_of_charges_is_the_amount_spent(trial):
             tasks = sum(len(run.tasks) for run in trial.runs if tenant in ("", run.order.tenant))
             if not 0 <= spent - budget.charged[tenant] <= 2 * tasks:  # the estimates
                 yield f"{tenant!r} was charged {budget.charged[tenant]}, but spent {spent}"
-            if tenant and hasattr(trial.client.history, "set_cost_label"):
+            if tenant:
                 report = await trial.client.history.cost(labels={"tenant": tenant})
                 rows = [one for one in report.charges if one.budget == "budget"]
                 if sum(one.amount for one in rows) != spent:
@@ -18,7 +18,7 @@ async def the_sum_of_charges_is_the_amount_spent(trial):
 
 
 async def each_model_call_is_recorded_once(trial):
-    if (budget := trial.features.get("budget")) and hasattr(trial.client.history, "cost"):
+    if budget := trial.features.get("budget"):
         groups = (await trial.client.history.cost(by="label:tenant")).groups
         recorded = {tenant: cost.input_tokens for tenant, cost in groups.items()}
         if recorded != +budget.charged:

@@ -1,5 +1,8 @@
 """The law about regenerating an answer in a chat."""
 
+from coord.integrations.chat import chat_app
+from tests.support.chat import Call
+
 _ACTIONS = ("effect", "approval")
 
 
@@ -7,8 +10,6 @@ async def an_answer_that_has_acted_is_not_regenerated(trial):
     """Whatever has happened to the turn, and even once its task is purged."""
     if not (trial.has("chat") and any(map(trial.has, _ACTIONS))):
         return
-    from coord.integrations.chat import chat_app  # older releases import this module too
-    from tests.support.chat import Call
 
     async def anyone(request, conversation):
         return True

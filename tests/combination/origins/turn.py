@@ -5,6 +5,7 @@ from dataclasses import asdict
 from itertools import pairwise
 
 from agentnode import key
+from coord.integrations.chat import chat_task
 from tests.combination.parts import Origin
 from tests.combination.world import Order
 
@@ -19,8 +20,6 @@ class ChatTurn(Origin):
     }
 
     def declare(self, program):
-        from coord.integrations.chat import chat_task  # older releases import this module too
-
         options = program.options | program.named(conversations="desk")
         if options["concurrency"].strategy == "ordered":  # as every conversation is
             del options["concurrency"]

@@ -1,4 +1,4 @@
-"""Run the programs on the current code, and print where it does worse than a release."""
+"""Run the programs on the current code, and print where it does worse than the last release."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from tests.compat.released_programs import comparison
-from tests.compat.released_programs.comparison import COMMITS
 from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import QUICK_STRIDE, run_quietly
-from tests.support.old_build import extract, why_missing
+from tests.support.old_build import LAST_COMMIT, extract, why_missing
 
 
 def main() -> int:
@@ -28,13 +27,13 @@ def main() -> int:
     )
     add("--quick", action="store_true", help="run only the faults that CI runs")
     add("-v", "--verbose", action="store_true", help="print every run that is not right")
-    add("--record", action="store_true", help="run the releases instead, and update record.json")
+    add("--record", action="store_true", help="run the release instead, and update record.json")
     options = parser.parse_args()
     if unknown := [pattern for pattern in options.names if not _select([pattern])]:
         parser.error(f"no program matches {', '.join(unknown)}")
     names = _select(options.names or ["*"])
     if options.record:
-        if why := next(filter(None, map(why_missing, COMMITS)), ""):
+        if why := why_missing(LAST_COMMIT):
             parser.error(why)
         _record(names, options.verbose)
         return 0
@@ -53,13 +52,12 @@ def _select(patterns: list[str]) -> list[str]:
 
 def _record(names: list[str], verbose: bool) -> None:
     record = comparison.read_record()
-    for commit in COMMITS:
-        with tempfile.TemporaryDirectory() as folder:
-            results = comparison.run_on(extract(commit, Path(folder)), names)
-        for name, outcomes in results.items():
-            record.setdefault(name, {})[commit] = comparison.summarize(outcomes)
-            if verbose:
-                _print_outcomes(f"{name} on {commit}", outcomes)
+    with tempfile.TemporaryDirectory() as folder:
+        results = comparison.run_on(extract(LAST_COMMIT, Path(folder)), names)
+    for name, outcomes in results.items():
+        record[name] = comparison.summarize(outcomes)
+        if verbose:
+            _print_outcomes(name, outcomes)
     comparison.write_record(record)
 
 
@@ -67,7 +65,7 @@ def _compare(names: list[str], stride: int, verbose: bool) -> int:
     record, runs, regressed = comparison.read_record(), 0, 0
     for name in names:
         outcomes = run_quietly(name, stride)
-        found = comparison.regressions(name, outcomes, record[name])
+        found = comparison.regressions(outcomes, record[name])
         runs, regressed = runs + len(outcomes), regressed + bool(found)
         if verbose:
             _print_outcomes(name, outcomes)

@@ -1,12 +1,8 @@
-"""The record of what the releases get right, and its comparison with the current code.
+"""The record of how the programs end on the last release, and its comparison with the current code.
 
-For each program and release, `record.json` has one of two lists of faults:
-
-    "all except"    The run without a fault is right, and so are all others but these.
-    "only"          The run without a fault is not right, but these are.
-
-The first form also covers crash points that the release does not have, so a renamed or added point
-is still checked.
+For each program, `record.json` has the verdict of the run without a fault, under "none", and of
+each fault that changes this verdict. A crash point that the release does not have counts as one
+that changes nothing, so a renamed or added point is still checked.
 """
 
 from __future__ import annotations
@@ -15,16 +11,16 @@ import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from tests.compat.released_programs.corrections import CORRECTED
 from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import Outcome
 from tests.support.old_build import ROOT, Build
 
-COMMITS = ("1a8ec2bd", "7790d73a", "c3f079b5", "f16c0d98", "003ef9ed", "9004cdcd")
 RECORD = Path(__file__).with_name("record.json")
 
 Outcomes = Mapping[str, Outcome]  # by fault
-Summary = dict[str, list[str]]
+Summary = dict[str, str]  # verdicts by fault
+
+_FROM_BEST_TO_WORST = ("right", "stopped", "wrong")
 
 # The checkout comes last on the path, so that it supplies the programs but not the product.
 _RUN = (
@@ -44,41 +40,29 @@ def run_on(build: Build, names: Sequence[str]) -> dict[str, Outcomes]:
 
 
 def summarize(outcomes: Outcomes) -> Summary:
-    """Return the record's entry for the outcomes of one program on one release."""
-    right = [fault for fault, outcome in outcomes.items() if outcome.verdict == "right"]
-    if "none" in right:
-        return {"all except": sorted(outcomes.keys() - right)}
-    return {"only": sorted(right)}
+    """Return the record's entry for the outcomes of one program."""
+    usual = outcomes["none"].verdict
+    others = {fault: one.verdict for fault, one in outcomes.items() if one.verdict != usual}
+    return {"none": usual, **dict(sorted(others.items()))}
 
 
-def read_record() -> dict[str, dict[str, Summary]]:
-    """Return the summaries by program and commit."""
+def read_record() -> dict[str, Summary]:
+    """Return the summaries by program."""
     return json.loads(RECORD.read_text())
 
 
-def write_record(record: Mapping[str, Mapping[str, Summary]]) -> None:
+def write_record(record: Mapping[str, Summary]) -> None:
     """Write the summaries of the programs that still exist, one to a line."""
-    entries = []
-    for name in sorted(record.keys() & PROGRAMS.keys()):
-        lines = [f'    "{commit}": {json.dumps(record[name][commit])}' for commit in COMMITS]
-        entries.append(f'  "{name}": {{\n' + ",\n".join(lines) + "\n  }")
-    RECORD.write_text("{\n" + ",\n".join(entries) + "\n}\n")
+    names = sorted(record.keys() & PROGRAMS.keys())
+    lines = [f'  "{name}": {json.dumps(record[name])}' for name in names]
+    RECORD.write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 
-def right_on(summaries: Mapping[str, Summary], fault: str) -> list[str]:
-    """Return the releases on which a program was right under this fault."""
+def regressions(outcomes: Outcomes, summary: Summary) -> list[str]:
+    """Describe each fault under which a program ends worse than it did on the release."""
+    rank = _FROM_BEST_TO_WORST.index
     return [
-        commit
-        for commit, summary in summaries.items()
-        if (fault in summary["only"] if "only" in summary else fault not in summary["all except"])
-    ]
-
-
-def regressions(name: str, outcomes: Outcomes, summaries: Mapping[str, Summary]) -> list[str]:
-    """Describe each fault under which a program was right on a release, and no longer is."""
-    allowed = ("right", CORRECTED.get(name))
-    return [
-        f"{fault}: right on {' and '.join(commits)}, now {outcome.verdict}: {outcome.detail}"
+        f"{fault}: {before} on the release, now {outcome.verdict}: {outcome.detail}"
         for fault, outcome in outcomes.items()
-        if outcome.verdict not in allowed and (commits := right_on(summaries, fault))
+        if rank(outcome.verdict) > rank(before := summary.get(fault, summary["none"]))
     ]

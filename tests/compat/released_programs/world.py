@@ -1,6 +1,6 @@
 """The outside world of the programs: fake services, and a ledger of the calls that reached them.
 
-This module, like the programs and the runner, also runs on old releases. It uses only their API.
+This module, like the programs and the runner, also runs on the last release. It uses only its API.
 """
 
 from __future__ import annotations

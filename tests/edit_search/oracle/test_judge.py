@@ -1,8 +1,6 @@
 """The oracle finds the faults of the default rules, and faults that are planted in a ledger."""
 
 import ast
-import os
-import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +14,6 @@ from tests.edit_search.oracle.search import run
 from tests.edit_search.oracle.shrinking import shrink
 from tests.edit_search.oracle.trial import Case
 from tests.edit_search.oracle.world import Service
-from tests.support.old_build import RELEASES, ROOT, extract, why_missing
 
 CORRECTED = {"a renamed field loses its value", "a timeout loses finished results"}
 
@@ -30,22 +27,6 @@ async def test_a_fault_of_the_default_rules_is_found(name):
     assert verdict.faults, str(verdict)
     verdict = await run(control, strict=False)
     assert not verdict.faults, str(verdict)
-
-
-@pytest.mark.long
-def test_all_known_faults_are_found_in_the_release_that_had_them(tmp_path):
-    if why := why_missing(RELEASES["0.5.0"]):
-        pytest.skip(why)
-    old = extract(RELEASES["0.5.0"], tmp_path)
-    ended = subprocess.run(
-        [sys.executable, "-m", "tests.edit_search.oracle", "known", "--default-rules"],
-        env={**os.environ, **old.variables, "PYTHONPATH": f"{old.root}{os.pathsep}{ROOT}"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    found = {line.partition(":")[0] for line in ended.stdout.splitlines()}
-    assert KNOWN_FAULTS.keys() <= found, ended.stdout + ended.stderr[-4_000:]
 
 
 @pytest.mark.parametrize("module", ["judge", "reference", "context", "ledger", "library"])

@@ -1,7 +1,6 @@
 """The sentences that released programs recognize stay as they are, and so does their meaning.
 
-They are spelled out here as 0.8.0 has them. `tests/compat/test_released_causes.py` runs that
-release itself."""
+They are spelled out here as 0.8.0 has them."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from urllib.parse import unquote
 import pytest
 
 from scripts.lib import llms_txt
-from tests.support.old_build import RELEASES, why_missing
+from tests.support.old_build import LAST_COMMIT, why_missing
 
 ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
@@ -35,8 +35,6 @@ CODE = re.compile(r"`[^`\n]*`|^ {4,}[^\n\[]*$", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)", re.M)
 NAMED_PAGE = re.compile(r"(?<![\w/.-])docs/[\w/-]+\.md(?:#[\w-]+)?")
 MOVED = re.compile(r"# .+\n\nThis page has moved to \[.+\]\(\S+\)\.\n")
-# The manuals of earlier releases had other layouts, whose addresses were not kept.
-KEPT_RELEASES = list(RELEASES)[list(RELEASES).index("0.5.0") :]
 
 
 def files_in(root: Path) -> Iterator[Path]:
@@ -153,11 +151,10 @@ def test_the_navigation_omits_exactly_the_moved_pages() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", KEPT_RELEASES)
-def test_the_addresses_of_a_release_still_work(release: str) -> None:
-    if reason := why_missing(RELEASES[release]):
+def test_the_addresses_of_the_last_release_still_work() -> None:
+    if reason := why_missing(LAST_COMMIT):
         pytest.skip(reason)
-    addresses = released_addresses(RELEASES[release])
+    addresses = released_addresses(LAST_COMMIT)
     assert {"docs/guides/steps.md", "docs/operations/alerts.md#coordnoleader"} <= addresses
     assert lost_addresses(addresses, ROOT) == []
 

@@ -14,7 +14,7 @@ import pytest
 from chaos.nemeses import NEMESES
 from chaos.workloads import GENERAL_WORKLOADS
 from scripts.lib.code_digest import code_digest
-from tests.support.old_build import RELEASES, ROOT
+from tests.support.old_build import ROOT
 
 TESTS = """
 import os, pytest
@@ -148,12 +148,11 @@ def selected_by_gate(clone: Path, part: str) -> str:
 
 
 @pytest.mark.slow
-def test_the_gate_upgrades_from_every_release(clone):
+def test_the_gate_upgrades_and_rolls_back(clone):
     selected = selected_by_gate(clone, "upgrades")
-    for release in RELEASES:
-        assert f"test_an_upgrade_loses_nothing[{release}-rolling-" in selected
+    assert "test_an_upgrade_loses_nothing[killed-" in selected
     for ending in ("raise", "rollback"):
-        assert f"every_kind_survives_a_rolling_upgrade[{[*RELEASES][-1]}-{ending}]" in selected
+        assert f"every_kind_survives_a_rolling_upgrade[{ending}]" in selected
 
 
 @pytest.mark.slow

@@ -105,7 +105,7 @@ def sends_in_thread_pool(ctx: TaskContext) -> str:
     def forward(page: str) -> None:
         ctx.send("out", ctx.step(work_blocking, page))
 
-    # With two threads, the order of the sends varies, and so does the outcome on 7790d73a.
+    # With two threads, the order of the sends would vary.
     # `order_of_actions_varies` covers that case reproducibly.
     with ThreadPoolExecutor(1) as pool:
         list(pool.map(forward, "ab"))

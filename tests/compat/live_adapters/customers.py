@@ -7,8 +7,8 @@ from itertools import product
 
 from agentnode import OutputChunk, OutputGap, OutputReset
 from coord.client import Client, TaskState
-from tests.compat.live_level9 import ledger
-from tests.compat.live_level9.assistants import (
+from tests.compat.live_adapters import ledger
+from tests.compat.live_adapters.assistants import (
     BUDGET,
     FRAMEWORKS,
     RECALL,
@@ -17,7 +17,7 @@ from tests.compat.live_level9.assistants import (
     converse,
     pause_at,
 )
-from tests.compat.live_level9.ledger import MIXED, REPLACED, RETIRED, UPGRADED
+from tests.compat.live_adapters.ledger import MIXED, REPLACED, RETIRED, UPGRADED
 from tests.support.chat import Site
 from tests.support.model_api import USAGE
 
@@ -112,14 +112,14 @@ async def come_back(run: Run) -> None:
 
 
 async def check_costs(client: Client) -> None:
-    """The budgets and the reports have exactly the calls that the model has answered. From
-    0.5.0 on, they also have an estimate for each request that the old worker has left open."""
+    """The budgets and the reports have exactly the calls that the model has answered. They
+    also have an estimate for each request that the old worker has left open."""
     for tenant, kind in (("ada", "chat"), ("bob", "task")):
         lines = ledger.read().elements()
         calls = sum(one.startswith("model ") and f" {kind}-" in one for one in lines)
         spent = (await client.limits.get_key(BUDGET, tenant)).spent
         cost = (await client.history.cost(queue="assistants", labels={"tenant": tenant})).total
-        unknown, estimated = getattr(cost, "unknown_calls", 0), getattr(cost, "estimated_tokens", 0)
+        unknown, estimated = cost.unknown_calls, cost.estimated_tokens
         held = [
             run for run in RUNS if (run.kind, run.point, run.until) == (kind, "model", REPLACED)
         ]

@@ -1,5 +1,5 @@
-"""Full workers and awaited results survive the loss of a crowded cluster's leader, whether the
-nodes or the workers are those of a release."""
+"""Full workers and awaited results survive the loss of a crowded cluster's leader, with workers
+of the last release and of this build."""
 
 import asyncio
 import json
@@ -12,7 +12,6 @@ from coord.client.session import OPEN_SESSION
 from coord.client.transport.retry import Deadline
 from tests.support.any_agent import agent_of, lines_of
 from tests.support.faults import endpoints, running_cluster
-from tests.support.mixed_cluster import MixedCluster
 from tests.support.old_build import NEW
 from tests.support.waiting import eventually
 
@@ -51,18 +50,7 @@ async def check_leader_loss(cluster, builds, fault, file):
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause", "stop"])
-async def test_workers_of_all_releases(releases, tmp_path, fault):
+async def test_workers_survive_the_loss_of_the_leader(old, tmp_path, fault):
     with running_cluster(tmp_path / "cluster") as cluster:
-        builds, file = [*releases.values(), NEW], tmp_path / "starts"
+        builds, file = [old, NEW], tmp_path / "starts"
         assert await check_leader_loss(cluster, builds, getattr(cluster, fault), file) > 1
-
-
-async def test_nodes_of_a_release(old, tmp_path, monkeypatch):
-    cluster = MixedCluster(tmp_path / "cluster", old, {}, 3).cluster
-    try:
-        if cluster.credentials_file is not None:
-            monkeypatch.setenv("COORD_CREDENTIALS", str(cluster.credentials_file))
-        crowding = await check_leader_loss(cluster, [NEW], cluster.kill, tmp_path / "starts")
-        assert crowding > 1 if old.level >= 9 else crowding == 1  # older nodes do not report it
-    finally:
-        cluster.down(grace_ms=0, wipe=True)

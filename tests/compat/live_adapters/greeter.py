@@ -21,7 +21,7 @@ from a2a.types import (
 
 from coord.client import Client
 from coord.integrations.a2a import CoordRequestHandler, CoordTaskStore
-from tests.compat.live_level9 import ledger
+from tests.compat.live_adapters import ledger
 
 
 class Greeter(AgentExecutor):

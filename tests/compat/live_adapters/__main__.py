@@ -17,9 +17,9 @@ from agentnode.sdk.connections import provided
 from coord.client import Budget, Client
 from coord.security.credentials import load_credentials
 from tests.compat import in_flight, in_flight_level9
-from tests.compat.live_level9 import assistants, customers, greeter, ledger, operations
-from tests.compat.live_level9.customers import RUNS
-from tests.compat.live_level9.ledger import MIXED, REPLACED, RETIRED
+from tests.compat.live_adapters import assistants, customers, greeter, ledger, operations
+from tests.compat.live_adapters.customers import RUNS
+from tests.compat.live_adapters.ledger import MIXED, REPLACED, RETIRED
 
 
 async def or_exit(work: Awaitable[Any]) -> Any:

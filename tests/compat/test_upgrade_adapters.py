@@ -1,7 +1,7 @@
-"""A rolling upgrade with the kinds of work in flight that release 0.4.0 introduced.
+"""A rolling upgrade with chats, framework adapters, forks and bulk actions in flight.
 
-The program in `live_level9/` runs as a worker and a caller of that release, and then of this build.
-All of them append their payments, tool calls and model calls to one file."""
+The program in `live_adapters/` runs as a worker and a caller of the last release, and then of this
+build. All of them append their payments, tool calls and model calls to one file."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ from coord.client import Client
 from coord.security.credentials import load_credentials
 from tests.compat import in_flight
 from tests.compat import test_released_level9_data as recorded
-from tests.compat.live_level9 import ledger
+from tests.compat.live_adapters import ledger
 from tests.compat.rolling import Start, raised, roll, under_load
 from tests.support.extras import needs_extra
 from tests.support.faults import endpoints
-from tests.support.old_build import NEW, RELEASES, Build
+from tests.support.old_build import NEW, Build
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(1_200)]
 
-PROGRAM = "tests.compat.live_level9"
+PROGRAM = "tests.compat.live_adapters"
 
 
 class Process:
@@ -41,7 +41,7 @@ class Process:
         self._process = process
 
     async def call(self, *command: Any) -> Any:
-        """Call a method of `Program` in `live_level9/__main__.py`."""
+        """Call a method of `Program` in `live_adapters/__main__.py`."""
         self._process.stdin.write(json.dumps(command).encode() + b"\n")
         line = await asyncio.wait_for(self._process.stdout.readline(), 240)
         assert line, f"{command} failed: see the standard error"
@@ -73,10 +73,9 @@ async def running(build: Build, module: str = PROGRAM) -> AsyncIterator[Process]
 
 
 def install_program(old: Build) -> None:
-    here, there = Path(__file__).parent, old.root / "tests/compat"
-    shutil.copytree(here / "live_level9", there / "live_level9", dirs_exist_ok=True)
-    for name in ("in_flight.py", "in_flight_level9.py"):
-        shutil.copy(here / name, there)
+    in_flight.install_in(old)
+    folder = Path(__file__).with_name("live_adapters")
+    shutil.copytree(folder, old.root / "tests/compat" / folder.name, dirs_exist_ok=True)
 
 
 def connect(addresses: str, token: str) -> Client:
@@ -90,20 +89,17 @@ async def check_nothing_is_parked(client: Client) -> None:
 
 @pytest.mark.parametrize(
     ("old_worker", "level_raised"),
-    [("killed", "before the workers"), ("drained", "after the workers"), ("drained", "never")],
+    [("killed", "before the workers"), ("drained", "after the workers")],
 )
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 async def test_chats_adapters_forks_and_bulk_actions_survive_a_rolling_upgrade(
     start: Start,
-    releases: dict[str, Build],
+    old: Build,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-    release: str,
     old_worker: str,
     level_raised: str,
 ) -> None:
     needs_extra("pydantic-ai", "openai-agents", "langgraph", "a2a")
-    old = releases[RELEASES[release]]
     install_program(old)
     nodes = start(old, True, 3)
     addresses = endpoints(nodes.cluster)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agentnode import Agent, Context
-from tests.compat.live_level9 import ledger
+from tests.compat.live_adapters import ledger
 
 agent = Agent(queue="debugged")
 

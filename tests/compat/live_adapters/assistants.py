@@ -26,7 +26,7 @@ from coord.integrations.langgraph import CoordSaver, run_graph
 from coord.integrations.openai_agents import ApprovalRequest, CoordSession, run_agent
 from coord.integrations.pydantic_ai import CoordDurability
 from coord.integrations.usage import charge_usage
-from tests.compat.live_level9 import ledger
+from tests.compat.live_adapters import ledger
 from tests.support.model_api import USAGE, openai_client
 
 MODEL, BUDGET = "gpt-5-mini", "llm"

@@ -12,8 +12,8 @@ from agentnode import Agent, Context, Debounce, Node, PermanentError, key
 from coord.client import BulkAction, Client, TaskFilter, TaskSpec, TaskState, WorkflowFilter
 from tests.compat.in_flight import is_idle, until
 from tests.compat.in_flight_level9 import is_in
-from tests.compat.live_level9 import ledger
-from tests.compat.live_level9.ledger import MIXED, REPLACED, UPGRADED, WAIT_MS, pay
+from tests.compat.live_adapters import ledger
+from tests.compat.live_adapters.ledger import MIXED, REPLACED, UPGRADED, WAIT_MS, pay
 
 TARGETS = 1_510  # four batches of a bulk action, one for each moment
 
