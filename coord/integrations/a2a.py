@@ -28,7 +28,7 @@ from coord.integrations.frameworks import requires
 from coord.integrations.keys import check_prefix, names_in, path, scan
 from coord.integrations.shutdown import ShutdownError, until_shutdown
 
-with requires("a2a", {"a2a-sdk": "1.4"}):
+with requires("a2a", {"a2a-sdk": "1.4.1"}):
     from a2a.server.cluster import (
         ConcurrentTaskModificationError,
         StoredTask,

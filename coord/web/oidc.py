@@ -196,7 +196,7 @@ async def _fetch_tokens(app: Any, attempt: Attempt, code: str) -> Any:
     )
     methods = app.server_metadata.get("token_endpoint_auth_methods_supported")
     if app.client_secret and (not methods or "client_secret_basic" in methods):
-        # RFC 6749 requires this encoding, which Authlib applies only from 1.10 on.
+        # RFC 6749 requires this encoding.
         basic = httpx2.BasicAuth(quote(app.client_id, safe=""), quote(app.client_secret, safe=""))
         try:
             return await fetch(auth=basic)

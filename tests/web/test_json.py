@@ -120,8 +120,8 @@ def fill(message, depth: int = 0):
                 fill(held["k"], depth + 1)
         elif field.message_type is not None:
             if depth < 2:
-                fill(held.add() if fields.is_repeated(field) else held, depth + 1)
-        elif fields.is_repeated(field):
+                fill(held.add() if field.is_repeated else held, depth + 1)
+        elif field.is_repeated:
             held.append(extreme(field))
         else:
             setattr(message, field.name, extreme(field))

@@ -170,7 +170,7 @@ def _oidc(issuer: str, client_id: str, secret_file: Path | None) -> OidcSettings
     from coord.integrations.frameworks import FrameworkError, requires
 
     try:
-        with requires("oidc", {"authlib": "1.8", "httpx2": "2.0", "joserfc": "1.6.8"}):
+        with requires("oidc", {"authlib": "1.10.0", "httpx2": "2.19.0", "joserfc": "1.8.0"}):
             import_module("coord.web.oidc")
         return OidcSettings(issuer, client_id, secret_file)
     except (FrameworkError, ValueError) as error:

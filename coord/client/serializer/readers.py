@@ -6,7 +6,6 @@ Everything else is therefore read exactly as usual."""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Generator, Iterator
 from contextvars import ContextVar
 from functools import partial
@@ -29,7 +28,6 @@ _PARTS: Final = (
     *("keys_schema", "values_schema", "lax_schema", "strict_schema", "json_schema"),
     *("python_schema", "arguments_schema", "var_args_schema", "var_kwargs_schema"),
 )
-_building: Final = threading.Lock()
 _ITERABLE: Final = "coord_iterable"  # in the metadata of the schema that replaces an Iterable's
 
 on_iterable: ContextVar[Callable[[object], None] | None] = ContextVar("on_iterable", default=None)
@@ -161,15 +159,4 @@ def _after_decoding(node: Any) -> Any:
 def _validator(schema: Any) -> SchemaValidator:
     """Build a validator from the whole schema. By default, pydantic-core skips the schema of a
     complete class, and reuses the class's own validator."""
-    if "_use_prebuilt" in (SchemaValidator.__text_signature__ or ""):
-        return SchemaValidator(schema, _use_prebuilt=False)
-    with _building:  # older versions have no option for it
-        classes = {one["cls"] for one in nodes_of(schema) if isinstance(one.get("cls"), type)}
-        complete = [one for one in classes if vars(one).get("__pydantic_complete__")]
-        try:
-            for one in complete:
-                one.__pydantic_complete__ = False
-            return SchemaValidator(schema)
-        finally:
-            for one in complete:
-                one.__pydantic_complete__ = True
+    return SchemaValidator(schema, _use_prebuilt=False)

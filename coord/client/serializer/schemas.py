@@ -112,12 +112,9 @@ class Shapes:
             at = schema.get("variadic_item_index")
             return Items(validate, shapes[:at], None if at is None else shapes[at])
         if kind == "named-tuple":
-            cls, fields = schema["cls"], schema["fields"]
-        elif kind == "call":  # a named tuple in older versions of pydantic
-            cls, fields = schema["function"], schema["arguments_schema"]["arguments_schema"]
-        else:
-            return None
-        return NamedItems(validate, cls, [self._shape(one["schema"]) for one in fields])
+            shapes = [self._shape(one["schema"]) for one in schema["fields"]]
+            return NamedItems(validate, schema["cls"], shapes)
+        return None
 
     def _reference(self, ref: str) -> Shape:
         if ref not in self._referenced:

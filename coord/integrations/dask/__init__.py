@@ -2,7 +2,7 @@
 
 from coord.integrations.frameworks import requires
 
-with requires("dask", {"distributed": "2026.11"}):
+with requires("dask", {"distributed": "2027.1.0"}):
     from coord.integrations.dask.bundle import DeployError
     from coord.integrations.dask.deployment import Deployment, deploy
 

@@ -2,7 +2,7 @@
 
 from coord.integrations.frameworks import requires
 
-with requires("langgraph", {"langgraph": "1.3", "langgraph-checkpoint": "4.4"}):
+with requires("langgraph", {"langgraph": "1.3.7", "langgraph-checkpoint": "4.4.2"}):
     from coord.integrations.langgraph.checkpoints import ThreadConflictError
     from coord.integrations.langgraph.deep_agents import durable_backend
     from coord.integrations.langgraph.run import run_graph

@@ -1,8 +1,8 @@
 """The commands of Deep Agents' `LocalShellBackend`, under the guard of `ctx.exec`.
 
 The library has no hook for starting a process. So a copy of the function that does it gets other
-globals, and still validates the arguments and formats the result itself. Up to version 0.7.32, that
-is `execute`, which calls `subprocess.run`. Later, `_execute` calls `Popen` and `_communicate`."""
+globals, and still validates the arguments and formats the result itself. That is `_execute`, which
+calls `Popen` and `_communicate`."""
 
 from __future__ import annotations
 
@@ -27,16 +27,13 @@ def guarded(ctx: AsyncTaskContext, method: Any, cancelled: Future[None]) -> Any:
     if not _is_from(method, "protocol", "local_shell"):
         return method
     backend = method.__self__
-    own = backend.execute
-    if _is_from(own, "local_shell") and hasattr(own.__globals__["LocalShellBackend"], "_execute"):
-        own = backend._execute
-    if not _is_from(own, "local_shell"):
+    own: Any = getattr(backend, "_execute", None)
+    if not (_is_from(backend.execute, "local_shell") and _is_from(own, "local_shell")):
         return method
     run, names = partial(_run, ctx, cancelled), dict(own.__globals__)
-    names["subprocess"] = module = SimpleNamespace(**vars(subprocess) | {"run": run})
-    if "_communicate" in names:
-        module.Popen = lambda line, **options: SimpleNamespace(args=line, options=options, pid=None)
-        names["_communicate"] = partial(_communicate, run, names.get("_CommandTimeout"))
+    names["subprocess"] = module = SimpleNamespace(**vars(subprocess))
+    module.Popen = lambda line, **options: SimpleNamespace(args=line, options=options, pid=None)
+    names["_communicate"] = partial(_communicate, run, names.get("_CommandTimeout"))
     execute = FunctionType(own.__code__, names, None, own.__defaults__, own.__closure__)
     execute.__kwdefaults__ = own.__kwdefaults__
     return partial(asyncio.to_thread, execute, backend, timeout=None)

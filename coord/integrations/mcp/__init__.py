@@ -2,7 +2,7 @@
 
 from coord.integrations.frameworks import requires
 
-with requires("mcp", {"mcp": "2.4"}):
+with requires("mcp", {"mcp": "2.4.1"}):
     from coord.integrations.mcp.http import http_app
     from coord.integrations.mcp.tools import create_server
 

@@ -40,7 +40,7 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     warn_of_lost_hooks()  # a loss may be why a client is rejected below
     given: Any = client
     if is_observable(getattr(given, "_client", None)) and hasattr(given, "with_options"):
-        return _watch_requests(_copy_of(given), budget)
+        return _watch_requests(given.copy(), budget)
     if hasattr(given, "aio") and hasattr(given, "_api_client"):
         return _google(given, budget)
     kind = client.__name__ if isinstance(client, type) else type(client).__name__
@@ -49,15 +49,6 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
         f" {'the class' if isinstance(client, type) else 'a'} {kind}. For a framework's model, use"
         " its adapter; for another client, use charge_usage"
     )
-
-
-def _copy_of(client: Any) -> Any:
-    if not hasattr(client, "aws_profile"):
-        return client.copy()
-    # In anthropic 2.0, the copy of a Bedrock client loses its HTTP client and its profile.
-    copy = client.copy(http_client=client._client)
-    copy.aws_profile = client.aws_profile
-    return copy
 
 
 def _caller() -> AsyncTaskContext | TaskContext | None:

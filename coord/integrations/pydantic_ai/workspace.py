@@ -32,7 +32,7 @@ _PROVIDER: Final = "coord"
 def _shell() -> Any:
     """Return the library's workspace package, whose private parts only commands need. Raises
     FrameworkError if they have changed."""
-    with requires("pydantic-ai", {"pydantic-ai-slim": "2.82"}, "CoordWorkspace"):
+    with requires("pydantic-ai", {"pydantic-ai-slim": "2.85.0"}, "CoordWorkspace"):
         return workspaces
 
 

@@ -2,7 +2,7 @@
 
 from coord.integrations.frameworks import requires
 
-with requires("sql", {"sqlalchemy": "2.0.38"}):
+with requires("sql", {"sqlalchemy": "2.1.11"}):
     from coord.integrations.sql.pruning import prune
     from coord.integrations.sql.transactions import transaction
 

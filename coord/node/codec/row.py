@@ -131,13 +131,6 @@ def row_of(
     )
 
 
-def is_repeated(field: Any) -> bool:
-    """protobuf 5 has only `label`, and protobuf 7 only `is_repeated`."""
-    if hasattr(field, "is_repeated"):
-        return bool(field.is_repeated)
-    return bool(field.label == FieldDescriptor.LABEL_REPEATED)
-
-
 def _decoder(request: type[Message], command: type) -> Decoder:
     """Generate a function that copies each field of a request to the field of the same name."""
     fields = _fields_of(request)
@@ -161,7 +154,7 @@ def _value_of(field: FieldDescriptor) -> str:
         if inner.GetOptions().map_entry and inner.fields_by_name["value"].message_type is None:
             return f"dict({value})"
         raise KindError(f"{field.full_name} contains a message: pass `decode`")
-    if is_repeated(field):
+    if field.is_repeated:
         return f"tuple({value})"
     return f"{value} if m.HasField({field.name!r}) else None" if field.has_presence else value
 

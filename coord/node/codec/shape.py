@@ -15,7 +15,6 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from coord.core.base.bounds import too_many
 from coord.node.codec.errors import TooManyPartsError
 from coord.node.codec.kinds import ROWS
-from coord.node.codec.row import is_repeated
 
 SCANNED_BYTES: Final = 32 * 1024
 """The size up to which a request is not scanned, because its number of parts is harmless."""
@@ -69,7 +68,7 @@ def _fill(descriptor: Descriptor, parts: _Parts, known: dict[str, _Parts]) -> No
     for field in descriptor.fields:
         inner = field.message_type
         if inner is None:
-            if is_repeated(field) and field.type in _TEXTS:
+            if field.is_repeated and field.type in _TEXTS:
                 parts[field.number] = {}
         elif inner.full_name in known:
             parts[field.number] = known[inner.full_name]

@@ -115,7 +115,6 @@ class _Channel:
         self.refused_since_s: float | None = None  # None again after each accepted call
         self.is_misdirected = False
         self._closing: asyncio.Task[None] | None = None
-        self._stream_ends: set[asyncio.Future[Any]] = set()
         self.calls: set[Any] = set()
         self.merged: MergedCalls | None = None
 
@@ -124,18 +123,10 @@ class _Channel:
         self._holders += 1
         return self
 
-    def release(self) -> None:
+    def release(self, _: object = None) -> None:
         """End one `hold`."""
         self._holders -= 1
         self._close_if_unused()
-
-    def release_after(self, stream: Any) -> None:
-        """End one `hold` when a stream has ended. In older versions of gRPC, a callback on the
-        stream itself would form a reference cycle."""
-        ending = asyncio.ensure_future(stream.code())
-        self._stream_ends.add(ending)
-        ending.add_done_callback(self._stream_ends.discard)
-        ending.add_done_callback(lambda _: self.release())
 
     @property
     def is_closed(self) -> bool:
@@ -303,7 +294,7 @@ class Forwarder:
                 channel.release()
         if stream is None:
             raise errors.no_leader()
-        channel.release_after(stream)
+        stream.add_done_callback(channel.release)
         return stream
 
     async def ask(self, address: str, path: str, raw: bytes, timeout_s: float) -> bytes | None:

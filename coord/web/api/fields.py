@@ -45,10 +45,3 @@ def is_value(field: Any) -> bool:
 def is_map(field: Any) -> bool:
     """Return whether a field is a map."""
     return field.message_type is not None and bool(field.message_type.GetOptions().map_entry)
-
-
-def is_repeated(field: Any) -> bool:
-    """Return whether a field is a list or a map."""
-    if hasattr(field, "is_repeated"):
-        return bool(field.is_repeated)
-    return bool(field.label == FieldDescriptor.LABEL_REPEATED)  # removed in protobuf 7

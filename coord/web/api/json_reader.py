@@ -103,7 +103,7 @@ class _Reader:
                 self._unknown(name, where, message.DESCRIPTOR)
                 continue
             field, suffix = known[name]
-            is_json = fields.is_value(field) and not suffix and not fields.is_repeated(field)
+            is_json = fields.is_value(field) and not suffix and not field.is_repeated
             if self._text[self._at] == "n" and not is_json:  # null
                 self._skip()
                 continue
@@ -126,7 +126,7 @@ class _Reader:
     def _field(self, message: Any, field: Any, suffix: str, path: str, depth: int) -> None:
         if fields.is_map(field):
             self._map(getattr(message, field.name), field.message_type, path, depth)
-        elif fields.is_repeated(field):
+        elif field.is_repeated:
             items = getattr(message, field.name)
             for where in self._elements(path):
                 if field.message_type is None:

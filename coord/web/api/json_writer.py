@@ -24,7 +24,7 @@ def write_message(message: Any) -> str:
         value = getattr(message, field.name)
         if not fields.is_value(field):
             members.append(f'"{field.name}":{_field(field, value)}')
-        elif fields.is_repeated(field):
+        elif field.is_repeated:
             suffix, texts = _values(value)
             members.append(f'"{field.name}{suffix}":[{",".join(texts)}]')
         elif value or field.has_presence:
@@ -38,7 +38,7 @@ def _field(field: Any, value: Any) -> str:
         inner = field.message_type.fields_by_name["value"]
         entries = [f"{_quoted(str(key))}:{_single(inner, value[key])}" for key in sorted(value)]
         return "{" + ",".join(entries) + "}"
-    if fields.is_repeated(field):
+    if field.is_repeated:
         return "[" + ",".join([_single(field, one) for one in value]) + "]"
     return _single(field, value)
 

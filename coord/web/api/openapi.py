@@ -92,7 +92,7 @@ def _message(descriptor: Any, schemas: dict[str, Schema]) -> Schema:
             if not fields.is_value(field):
                 forms = {"": _single(field, schemas)}
             for suffix, schema in forms.items():
-                is_list = fields.is_repeated(field) and not fields.is_map(field)
+                is_list = field.is_repeated and not fields.is_map(field)
                 whole = {"type": "array", "items": schema} if is_list else schema
                 properties[field.name + suffix] = _about_field(whole, field, suffix)
     return _reference(name)

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.node.codec.kinds import CommandKind
-from coord.node.codec.row import is_repeated
 
 Fields = dict[str, Any]
 
@@ -146,11 +145,11 @@ class Draw:
         value, inner = getattr(message, field.name), field.message_type
         if self.chance(0.1) or (inner and inner.GetOptions().map_entry):
             message.ClearField(field.name)
-        elif is_repeated(field) and value and self.chance(0.3):
+        elif field.is_repeated and value and self.chance(0.3):
             value.append(self.one(*value))
         elif inner:
-            self.mutate(self.one(*(value or [value.add()])) if is_repeated(field) else value)
-        elif is_repeated(field):
+            self.mutate(self.one(*(value or [value.add()])) if field.is_repeated else value)
+        elif field.is_repeated:
             value.append(self._scalar(field))
         else:
             setattr(message, field.name, self._scalar(field))
