@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import cached_property, partial
 from os import PathLike
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, Unpack, overload
+from typing import Any, Concatenate, Literal, Unpack, overload
 
 from agentnode.base.durations import Duration
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
@@ -34,8 +34,8 @@ from coord.client.owned.kinds import SUBSCRIPTION
 from coord.common.task_options.conflicts import check_options
 from coord.embedded.directory import StoreError
 
-if TYPE_CHECKING:
-    from agentnode.hosting.host import Host
+# A program that only submits needs no worker.
+lazy from agentnode.hosting.host import Host
 
 Context = AsyncTaskContext
 
@@ -171,8 +171,6 @@ class Agent(_RegistryHolder):
 
     @cached_property
     def _host(self) -> Host:
-        from agentnode.hosting.host import Host  # a program that only submits needs no worker
-
         return Host(self.registry, self._connections, self._queue)
 
     def connect(

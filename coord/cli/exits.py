@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from coord.common.terminal import entry
 from coord.common.terminal.systems import is_posix, needs_posix
 
-if TYPE_CHECKING:
-    from coord.client.transport.errors import CoordError
+# `coord --help` does not load the client.
+lazy from coord.client.transport.errors import (
+    CoordError,
+    DefiniteError,
+    NoLeaderError,
+    UnavailableError,
+)
 
 OK = 0
 REFUSED = 1  # refused, failed or not found
@@ -35,9 +38,6 @@ def require_posix(command: str) -> None:
 
 def explain(error: CoordError) -> CommandError:
     """Return the line and the exit code for an error of the client."""
-    # Not at the top, because `coord --help` does not load the client.
-    from coord.client.transport.errors import DefiniteError, NoLeaderError, UnavailableError
-
     message = str(error) or type(error).__name__
     task_id = error.metadata.get("task_id") if error.reason == "TASK_NOT_FOUND" else None
     if task_id and not (task_id[0] == "t" and task_id[1:].isdigit()):

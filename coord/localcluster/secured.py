@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.launch import Setting
@@ -14,8 +14,8 @@ from coord.node.provision.layout import ClusterPlan, NodePlan, ProvisionError
 from coord.security.channels import Pem, Security
 from coord.security.credentials import Credentials, load_credentials
 
-if TYPE_CHECKING:  # imported on use, because it loads cryptography, which slows `coord --help`
-    from coord.node.provision.cluster import ClusterFiles
+# Loaded on first use, because cryptography slows down `coord --help`.
+lazy from coord.node.provision.cluster import ClusterFiles, create, open_files
 
 
 class SecuredCluster:
@@ -31,8 +31,6 @@ class SecuredCluster:
 
     def prepare(self, cluster: ClusterState) -> None:
         """Make what is missing: everything at first, later the files of a new node."""
-        from coord.node.provision.cluster import create
-
         try:
             files = self._files()
             if files is None:
@@ -67,8 +65,6 @@ class SecuredCluster:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def _files(self) -> ClusterFiles | None:
-        from coord.node.provision.cluster import open_files
-
         return open_files(self._folder)
 
 

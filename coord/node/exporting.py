@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from coord.common.histogram import Histogram
 from coord.node.config import ServerConfig
@@ -11,19 +10,16 @@ from coord.node.rpc.server import RpcServer
 from coord.node.runtime.state_quota import DiskSpace
 from coord.replication.host.replicator import PySyncObjReplicator
 
-if TYPE_CHECKING:
-    from coord.node.metrics.exporter import Exporter
+# A node without an HTTP port does not import prometheus_client.
+lazy from coord.node.metrics.exporter import Exporter
+lazy from coord.node.metrics.families import Node
+lazy from coord.node.metrics.groups import Naming
 
 
 def make_exporter(
     config: ServerConfig, server: RpcServer, is_ready: Callable[[], bool]
 ) -> Exporter:
     """Return the exporter of a node that has started."""
-    # A node without an HTTP port does not import prometheus_client.
-    from coord.node.metrics.exporter import Exporter
-    from coord.node.metrics.families import Node
-    from coord.node.metrics.groups import Naming
-
     replicator = server.replicator
     node = Node(server.backend, server.call_counts, replicator.status(), is_ready, Histogram())
     node.connections = server.connections

@@ -6,25 +6,23 @@ import json
 import os
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Output, note, utc_time
 from coord.common.advice import command_line
 
-if TYPE_CHECKING:  # imported on use, because they slow down every other command
-    from coord.node.config import ServerConfig
-    from coord.node.recovery.seed import Target
-    from coord.storage.backup.manifest import BackupInfo, Manifest
+# Loaded on first use, because they slow down every other command.
+lazy from coord.node.config import ConfigError, ServerConfig, load_config
+lazy from coord.node.recovery.backups import has_other_voters, level_after
+lazy from coord.node.recovery.seed import Target
+lazy from coord.storage.backup.manifest import BackupInfo, Manifest
 
 _CLOCK_SKEW_MS: Final = 60_000
 
 
 def node_in(file: Path) -> tuple[ServerConfig, Target]:
     """Return the settings of a node as `coord serve --config` reads them."""
-    from coord.node.config import ConfigError, load_config
-    from coord.node.recovery.seed import Target
-
     try:
         config = load_config(config_file=file)
     except ConfigError as error:
@@ -80,8 +78,6 @@ def restored_facts(manifest: Manifest) -> dict[str, Any]:
 
 def restored_lines(manifest: Manifest, where: object) -> list[str]:
     """Return the result of a restore, for people."""
-    from coord.node.recovery.backups import level_after
-
     lines = [
         f"restored revision {manifest.revision} of cluster {manifest.cluster_id}, taken "
         f"{utc_time(manifest.created_unix_ms)}, into {where}"
@@ -96,8 +92,6 @@ def restored_lines(manifest: Manifest, where: object) -> list[str]:
 
 def report_restore(out: Output, info: BackupInfo, settings: ServerConfig) -> None:
     """Print the result of restoring one node, and what its new cluster needs in order to form."""
-    from coord.node.recovery.backups import has_other_voters
-
     manifest, members = info.manifest, settings.cluster_members()
     if out.is_json:
         own = {

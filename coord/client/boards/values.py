@@ -23,6 +23,11 @@ from coord.client.boards.types import BoardEntry
 from coord.client.serializer.annotations import annotation_of
 from coord.common.durations import backoff
 
+# These load pydantic, which plain values do not need.
+lazy from coord.client.serializer import dropping, typed
+lazy from coord.client.serializer.dropping import would_drop
+lazy from coord.client.serializer.plain import is_record
+
 _PAUSE_S: Final = (0.002, 0.25)
 _SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place
 _PLAIN: Final = (str, int, float, bool, NoneType, list, dict)
@@ -33,8 +38,6 @@ def encode(key: str, value: object, returns: Any = Any) -> bytes:
     """Return a value as it is stored. Raises ValueError if it would not be read back equal."""
     if isinstance(value, bytes) and returns in (Any, bytes):
         return memoryview(value).tobytes()
-    from coord.client.serializer import typed
-
     try:
         if returns is Any:
             return typed.write_by_class(value)
@@ -52,8 +55,6 @@ def decode(key: str, data: bytes, returns: Any) -> Any:
             return json.loads(data.decode())
         except ValueError:
             raise ValueError(f"board key {key!r} does not hold JSON: pass returns=bytes") from None
-    from coord.client.serializer import typed
-
     try:
         return typed.ValueType(returns, strict=False).receive(data)
     except ValueError as error:
@@ -76,8 +77,6 @@ def type_like(default: object, returns: Any) -> Any:
         )
     if returns is not Any or type(default) in _PLAIN:
         return returns
-    from coord.client.serializer.plain import is_record
-
     return type(default) if isinstance(default, _LOST_IN_JSON) or is_record(default) else Any
 
 
@@ -86,8 +85,6 @@ def dropped(old: bytes, returns: Any, new: bytes = b"") -> list[str]:
     another value of that type."""
     if returns in (Any, bytes) or new == b"null":
         return []
-    from coord.client.serializer import dropping, typed
-
     kind = typed.ValueType(returns, strict=False)
     try:
         fields = dropping.dropped_fields(kind, old, new)
@@ -152,16 +149,12 @@ class Update:
         self.result(data)  # the caller must get no error once the value is written
         if self._returns in (Any, bytes):
             return data
-        from coord.client.serializer import dropping, typed
-
         data = dropping.without_dropped(typed.ValueType(self._returns, strict=False), data)
         if old.version and (fields := dropped(old.value, self._returns, data)):
             self._on_drop(fields)
         return data
 
     def _refuse_drop(self, fields: list[str]) -> None:
-        from coord.client.serializer.dropping import would_drop
-
         raise ValueError(would_drop(fields, f"board key {self._key!r}"))
 
     def result(self, data: bytes) -> Any:

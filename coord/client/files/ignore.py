@@ -8,6 +8,10 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final
 
+# These are slow to import, and most processes have no workspace.
+lazy import pathspec
+lazy import regex
+
 from coord.client.files import git
 from coord.client.files.errors import FilesError
 
@@ -23,8 +27,6 @@ class Ignore:
     @cached_property
     def _expressions(self) -> list[Any]:
         """One for names and one for paths. Compiling is slow, so it is left to a scan's thread."""
-        import regex  # slow to import, and most processes have no workspace
-
         if any(self._lines):
             _check_pathspec()
         names: list[str] = []
@@ -75,8 +77,6 @@ def _trimmed(line: str) -> str:
 
 def _check_pathspec() -> None:
     """pathspec does not promise to keep NUL, and a pattern that it rejects would be skipped."""
-    import regex
-
     with contextlib.suppress(Exception):
         folder = regex.compile(_translate("[[:digit:]]/"))
         if folder.match("1/\0d") and not folder.match("1/\0f"):
@@ -92,15 +92,11 @@ def _translate(pattern: str) -> str:
 
     pathspec also matches everything below a match, so `!src` would include `src/a.log` again. To
     prevent that, patterns and paths get a last component that no file can have: NUL and a kind."""
-    import pathspec
-    import regex
-
     parts = [part for part in pattern.split("/") if part not in ("", ".")]
     if parts[-1:] == ["**"]:  # everything inside, but not the directory itself
         parts.append("*")
     glob = "/".join(["", *parts, "\0d" if pattern.endswith("/") else "\0?"])
-    is_old = pathspec.__version__.startswith("0.")
-    syntax: Any = pathspec.lookup_pattern("gitwildmatch" if is_old else "gitignore")
+    syntax: Any = pathspec.lookup_pattern("gitignore")
     # Classes such as [:digit:] are hidden from pathspec, which does not know them.
     text, _ = syntax.pattern_to_regex(re.sub(r"\[:(\w+):\]", "\0\\1\0", glob))
     text = re.sub("\0(\\w+)\0", r"[:\1:]", text)

@@ -18,6 +18,9 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
+# Most programs never need it.
+lazy import zstandard
+
 from coord.client.journal_types import JournalEntry, JournalState
 
 MAX_PLAIN_BYTES: Final = 8 << 20
@@ -57,8 +60,6 @@ def missing(problem: str) -> bytes:
 
 def compress(text: bytes, base: Base | None) -> tuple[bytes, Base]:
     """Return the stored form of a JSON text, and the text as a base."""
-    import zstandard  # most programs never need it
-
     if base is None or base.chain_bytes + len(text) > MAX_CHAIN_BYTES:
         stored = b"z" + zstandard.ZstdCompressor(level=1).compress(text)
         return stored, Base(_id_of(stored), text, len(text))
@@ -73,8 +74,6 @@ def compress(text: bytes, base: Base | None) -> tuple[bytes, Base]:
 
 
 def _decompress(stored: bytes, base: Base | None) -> Base:
-    import zstandard
-
     frame = stored[1 if base is None else _ID_END :]
     try:
         size = zstandard.frame_content_size(frame)
@@ -88,8 +87,6 @@ def _decompress(stored: bytes, base: Base | None) -> Base:
 
 
 def _dictionary(base: Base) -> Any:
-    import zstandard
-
     return zstandard.ZstdCompressionDict(base.text, zstandard.DICT_TYPE_RAWCONTENT)
 
 

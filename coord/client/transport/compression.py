@@ -6,14 +6,14 @@ a second: one that sends more is busy, and compressing all of it would slow it d
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from zlib import crc32
+
+# Most commands never need it.
+lazy import zstandard
 
 from coord.common import clock
 from coord.common.pointers import MARK
-
-if TYPE_CHECKING:
-    from zstandard import ZstdCompressor
 
 MIN_BYTES: Final = 4_096
 MAX_BYTES: Final = 1_048_576  # the cluster refuses larger values, and should report their own size
@@ -27,7 +27,7 @@ class Compressor:
     """Compresses the requests of one client."""
 
     def __init__(self) -> None:
-        self._zstd: ZstdCompressor | None = None
+        self._zstd: zstandard.ZstdCompressor | None = None
         self._allowance = float(BYTES_PER_S)
         self._refilled_at_s: float | None = None
 
@@ -59,7 +59,5 @@ class Compressor:
 
     def _frame(self, plain: bytes) -> bytes:
         if self._zstd is None:
-            import zstandard  # most commands never need it
-
             self._zstd = zstandard.ZstdCompressor(level=_ZSTD_LEVEL)
         return self._zstd.compress(plain)

@@ -15,10 +15,13 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 import structlog
+
+# A node without TLS starts faster without cryptography.
+lazy from cryptography import x509
 
 from coord.common.ratelimit import LogLimiter, Rates
 from coord.common.records import NamedTuple
@@ -53,11 +56,8 @@ from coord.node.runtime.shares import Shares
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 from coord.replication.forward_keys import ForwardKeys
 from coord.security.identity import Holder, identity_in
-
-if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
-    from cryptography import x509
-
-    from coord.security.jwts import JwtChecker, JwtUser
+lazy from coord.security.jwts import JwtChecker, JwtError, JwtUser, KeysPendingError
+lazy from coord.security.node_files import is_node
 
 UNKNOWN_TOKEN: Final = (
     "the token is not valid: it is unknown, has expired or was revoked; ask an administrator for "
@@ -286,10 +286,6 @@ class Authenticator:
 
     def _read_certificate(self, pem: bytes) -> Caller:
         """Return the caller that a certificate names. TLS has verified who signed it."""
-        from cryptography import x509
-
-        from coord.security.node_files import is_node
-
         certificate = x509.load_pem_x509_certificate(pem)
         for uri in _uris_in(certificate):
             identity = identity_in(uri)
@@ -329,8 +325,6 @@ class Authenticator:
         return self._user(call, text, known)
 
     async def _load(self, jwts: JwtChecker, text: str) -> None:
-        from coord.security.jwts import JwtError
-
         try:
             await asyncio.to_thread(jwts.load, text)
             self._jwts.clear()  # the keys that signed them may be gone
@@ -352,8 +346,6 @@ class Authenticator:
         return found if isinstance(found, Caller) else await found
 
     def _checked(self, jwts: JwtChecker, text: str) -> JwtUser:
-        from coord.security.jwts import JwtError, KeysPendingError
-
         try:
             return jwts.check(text)
         except KeysPendingError as error:
@@ -416,8 +408,6 @@ def _serial_in(certificate: bytes) -> str:
     """Return the serial number of a certificate (PEM), or nothing without one."""
     if not certificate:
         return ""
-    from cryptography import x509
-
     return f"{x509.load_pem_x509_certificate(certificate).serial_number:x}"
 
 
@@ -426,14 +416,10 @@ def _serial_of(certificate: bytes) -> str:
     """Return the serial number of a certificate (DER) as the cluster writes it."""
     if not certificate:
         return ""
-    from cryptography import x509
-
     return f"{x509.load_der_x509_certificate(certificate).serial_number:x}"
 
 
 def _uris_in(certificate: x509.Certificate) -> list[str]:
-    from cryptography import x509
-
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound, ValueError:

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import grpc
 import grpc.aio
@@ -100,9 +100,9 @@ from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.replication.port import Replicator, StateMachine, WriteBlock
 from coord.security.channels import INSECURE, PortCertificates, add_port, fixed_window
 
-if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
-    from coord.security.jwts import JwtChecker, JwtRules
-    from coord.security.signing import NodeAuthority
+# A node without TLS starts faster without cryptography.
+lazy from coord.security.jwts import JwtChecker, JwtRules
+lazy from coord.security.signing import NodeAuthority
 
 MakeService = Callable[[Backend], Service]
 MakeStream = Callable[[Backend, Dispatcher], StreamService[Any]]
@@ -464,8 +464,6 @@ class RpcServer:
 
 
 def _jwt_checker(rules: JwtRules) -> JwtChecker:
-    from coord.security.jwts import JwtChecker
-
     return JwtChecker(rules, time.monotonic)
 
 

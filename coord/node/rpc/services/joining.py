@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from coord.core.auth.errors import join_refused
 from coord.core.auth.queries import join_token
@@ -27,8 +27,8 @@ from coord.pb import auth_pb2 as pb
 from coord.replication.port import AddLearner, Member
 from coord.security.tokens import hash_of
 
-if TYPE_CHECKING:  # a node without TLS starts faster without cryptography
-    from coord.security.signing import IssuedCertificate, NewKey, NodeAuthority
+# A node without TLS starts faster without cryptography.
+lazy from coord.security.signing import IssuedCertificate, NewKey, NodeAuthority, key_in
 
 PATH: Final = "/coord.v1.Auth/Join"
 
@@ -107,8 +107,6 @@ class NodeJoins:
 
 
 def _key_in(request: bytes) -> NewKey:
-    from coord.security.signing import key_in
-
     try:
         return key_in(request)
     except ValueError as error:
