@@ -191,7 +191,7 @@ _DEFAULT_CONNECT_TIMEOUT_MS = 30_000
 # With many handlers that compute, the event loop gets its turn after this time multiplied by their
 # number.
 _SWITCH_INTERVAL_S = 0.001
-_DEFAULT_GC_THRESHOLDS = (700, 2_000)  # of different versions of Python
+_DEFAULT_GC_THRESHOLD = 2_000
 _GC_THRESHOLD = 10_000
 
 
@@ -474,7 +474,7 @@ def _collect_less_often() -> None:
     """Raise the threshold of the garbage collector, unless the application has set its own. The
     objects of concurrent steps outlive several collections at the default threshold."""
     young, *older = gc.get_threshold()
-    if young in _DEFAULT_GC_THRESHOLDS:
+    if young == _DEFAULT_GC_THRESHOLD:
         gc.set_threshold(_GC_THRESHOLD, *older)
 
 

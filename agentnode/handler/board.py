@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Callable, Coroutine
+from inspect import markcoroutinefunction
 from typing import Any, TypeVar
 
 from agentnode.base.durations import Duration
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import blocking
-from agentnode.interpreter.functions import returns_coroutine
 from agentnode.replay.calls.events import duration_of
 from coord.client import BoardEntry
 from coord.client.boards.values import Condition, check_version
@@ -124,17 +124,17 @@ class TaskBoard:
 
     # These are plain functions that return coroutines, so that they see where they are called.
 
-    @returns_coroutine
+    @markcoroutinefunction
     def get(self, key: str, default: Any = None, *, returns: Any = Any) -> Coroutine[Any, Any, Any]:
         """Return the value of a key, or `default` if it has none."""
         return self._calls.get(self._calls.origin(), key, default, returns)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def entry(self, key: str, *, returns: Any = Any) -> Coroutine[Any, Any, BoardEntry]:
         """Return the value of a key with its version and author."""
         return self._calls.entry(self._calls.origin(), key, returns)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def list(
         self,
         prefix: str = "",
@@ -147,12 +147,12 @@ class TaskBoard:
         """Return the entries whose keys have a prefix, sorted by key."""
         return self._calls.entries(self._calls.origin(), prefix, returns, after, limit, omit_values)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def set(self, key: str, value: Any) -> Coroutine[Any, Any, int]:
         """Set a key, whatever it held, and return its new version."""
         return self._calls.watched(self._calls.set(self._calls.origin(), key, value))
 
-    @returns_coroutine
+    @markcoroutinefunction
     def compare_and_set(self, key: str, version: int, value: Any) -> Coroutine[Any, Any, bool]:
         """Set a key if it has this version, and return whether it did."""
         check_version("version", version)
@@ -160,7 +160,7 @@ class TaskBoard:
             self._calls.compare_and_set(self._calls.origin(), key, version, value)
         )
 
-    @returns_coroutine
+    @markcoroutinefunction
     def update(
         self, key: str, change: Callable[[Any], T], default: Any = None, *, returns: Any = Any
     ) -> Coroutine[Any, Any, T]:
@@ -169,18 +169,18 @@ class TaskBoard:
             self._calls.update(self._calls.origin(), key, change, default, returns)
         )
 
-    @returns_coroutine
+    @markcoroutinefunction
     def delete(self, key: str, *, version: int | None = None) -> Coroutine[Any, Any, bool]:
         """Delete a key, and return whether that removed a value."""
         expected = None if version is None else check_version("version", version)
         return self._calls.watched(self._calls.delete(self._calls.origin(), key, expected))
 
-    @returns_coroutine
+    @markcoroutinefunction
     def clear(self) -> Coroutine[Any, Any, bool]:
         """Delete all keys atomically, and return whether there were any."""
         return self._calls.watched(self._calls.clear(self._calls.origin()))
 
-    @returns_coroutine
+    @markcoroutinefunction
     def watch(
         self,
         key: str,

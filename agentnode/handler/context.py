@@ -27,6 +27,7 @@ from contextlib import (
 )
 from datetime import datetime
 from functools import cached_property
+from inspect import markcoroutinefunction
 from pathlib import Path
 from random import Random
 from types import EllipsisType, MethodType
@@ -56,7 +57,6 @@ from agentnode.handler.workspaces import (
     restore_files,
     snapshot_files,
 )
-from agentnode.interpreter.functions import returns_coroutine
 from agentnode.replay.calls import signals as waiting
 from agentnode.replay.calls.batches import burst_of
 from agentnode.replay.calls.coroutines import DurableCall
@@ -137,7 +137,7 @@ class AsyncTaskContext(BaseContext):
     def step(
         self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
     ) -> Coroutine[Any, Any, _T]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def step(
         self, function: Callable[..., Any], *args: Any, key: str | None = None, **kwargs: Any
     ) -> Coroutine[Any, Any, Any]:
@@ -161,7 +161,7 @@ class AsyncTaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> Coroutine[Any, Any, _T]: ...
-    @returns_coroutine  # type: ignore[misc]  # as in `TaskContext.once`
+    @markcoroutinefunction  # type: ignore[misc]  # as in `TaskContext.once`
     def once(
         self,
         act: Any = None,
@@ -176,7 +176,7 @@ class AsyncTaskContext(BaseContext):
         origin = self._run.origin()
         return self._run.to_await(self._once(origin, act, args, kwargs, key, repeatable), origin)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def exec(
         self,
         command: CommandLine,
@@ -198,17 +198,17 @@ class AsyncTaskContext(BaseContext):
         function, data = execution.as_call(blocks=False)
         return self.step(function, key=execution.default_key(data) if key is None else key, **data)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def now(self) -> Coroutine[Any, Any, datetime]:
         """Return the current time in UTC, and the same time on replay. See `TaskContext.now`."""
         return RecordedValues(self._run).now()
 
-    @returns_coroutine
+    @markcoroutinefunction
     def uuid(self) -> Coroutine[Any, Any, UUID]:
         """Return a random UUID, and the same one on replay. See `TaskContext.uuid`."""
         return RecordedValues(self._run).uuid()
 
-    @returns_coroutine
+    @markcoroutinefunction
     def random(self) -> Coroutine[Any, Any, Random]:
         """Return a random number generator with a recorded seed. See `TaskContext.random`."""
         return RecordedValues(self._run).random()
@@ -219,7 +219,7 @@ class AsyncTaskContext(BaseContext):
     ) -> Coroutine[Any, Any, _T]: ...
     @overload
     def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Coroutine[Any, Any, Any]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def wait(
         self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Any]:
@@ -227,7 +227,7 @@ class AsyncTaskContext(BaseContext):
         and it restarts when the wait ends. See `TaskContext.wait`."""
         return waiting.next_value(self._run, self._run.origin(), signal, returns, options)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def wait_any(
         self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Event]:
@@ -235,7 +235,7 @@ class AsyncTaskContext(BaseContext):
         `TaskContext.wait`."""
         return waiting.next_event(self._run, self._run.origin(), signals, returns, options)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def approve(
         self, name: str, content: _T, roles: Iterable[str] = (), timeout_ms: Duration | None = None
     ) -> Coroutine[Any, Any, _T]:
@@ -244,7 +244,7 @@ class AsyncTaskContext(BaseContext):
         call = watched(self._run, Approval(self._run).approve(name, content, roles, timeout_ms))
         return ApprovalCoroutine(call, self._run.mistakes.append)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def sleep(
         self, duration_ms: Duration, **options: Unpack[SleepOptions]
     ) -> Coroutine[Any, Any, None]:
@@ -252,21 +252,21 @@ class AsyncTaskContext(BaseContext):
         `asyncio.sleep` is cheaper. See `TaskContext.sleep`."""
         return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
 
-    @returns_coroutine
+    @markcoroutinefunction
     def send(
         self, mailbox: str, value: Any, *, message_id: str = "", key: str | None = None
     ) -> Coroutine[Any, Any, Published]:
         """Send a message to a mailbox, once. See `TaskContext.send`."""
         return watched(self._run, Messages(self._run).send(mailbox, value, message_id, key))
 
-    @returns_coroutine
+    @markcoroutinefunction
     def broadcast(
         self, group: str, value: Any, *, message_id: str = "", key: str | None = None
     ) -> Coroutine[Any, Any, int]:
         """Send a message to every mailbox of a group, once. See `TaskContext.broadcast`."""
         return watched(self._run, Messages(self._run).broadcast(group, value, message_id, key))
 
-    @returns_coroutine
+    @markcoroutinefunction
     def publish(
         self,
         topic: str,
@@ -294,7 +294,7 @@ class AsyncTaskContext(BaseContext):
     def receive(
         self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Any]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def receive(
         self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Any]:
@@ -309,7 +309,7 @@ class AsyncTaskContext(BaseContext):
     def receive_message(
         self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Message[Any]]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def receive_message(
         self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Message[Any]]:
@@ -336,7 +336,7 @@ class AsyncTaskContext(BaseContext):
         returns: Any = Any,
         **options: Unpack[WaitOptions],
     ) -> Coroutine[Any, Any, list[Message[Any]]]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def receive_batch(
         self,
         mailbox: str | None = None,
@@ -370,7 +370,7 @@ class AsyncTaskContext(BaseContext):
         timeout_ms: Duration = REQUEST_TIMEOUT_MS,
         key: str | None = None,
     ) -> Coroutine[Any, Any, Any]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def request(
         self,
         mailbox: str,
@@ -385,7 +385,7 @@ class AsyncTaskContext(BaseContext):
             self._run, Messages(self._run).request(mailbox, value, returns, timeout_ms, key)
         )
 
-    @returns_coroutine
+    @markcoroutinefunction
     def reply(self, message: Message[Any], value: Any) -> Coroutine[Any, Any, bool]:
         """Answer a request. See `TaskContext.reply`."""
         return watched(self._run, Messages(self._run).reply(message, value))
@@ -398,7 +398,7 @@ class AsyncTaskContext(BaseContext):
     def call(
         self, function: TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, Any]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def call(
         self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, _T]:
@@ -415,7 +415,7 @@ class AsyncTaskContext(BaseContext):
     def start(
         self, function: TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, ChildHandle[Any]]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def start(
         self, function: Callee[..., _T] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, ChildHandle[_T]]:
@@ -431,7 +431,7 @@ class AsyncTaskContext(BaseContext):
     def on_exit(
         self, task: TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, None]: ...
-    @returns_coroutine
+    @markcoroutinefunction
     def on_exit(
         self, task: Callee[..., Any] | TaskSpec, /, *args: Any, **kwargs: Any
     ) -> Coroutine[Any, Any, None]:
@@ -460,12 +460,12 @@ class AsyncTaskContext(BaseContext):
         a coroutine function. See `TaskContext.workspace`."""
         return AsyncWorkspaceBlock(self._run, name, ignore, setup)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def snapshot_files(self, root: Path) -> Coroutine[Any, Any, FileSnapshot]:
         """Return a reference to the files of a workspace. See `TaskContext.snapshot_files`."""
         return snapshot_files(self._run, root)
 
-    @returns_coroutine
+    @markcoroutinefunction
     def restore_files(self, root: Path, snapshot: FileSnapshot) -> Coroutine[Any, Any, None]:
         """Replace the files of a workspace. See `TaskContext.restore_files`."""
         return restore_files(self._run, root, snapshot)

@@ -6,18 +6,14 @@ from __future__ import annotations
 
 import dis
 import functools
-import inspect
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from types import (
     CellType,
     CodeType,
     FunctionType,
 )
-from typing import Any, TypeVar
-
-_F = TypeVar("_F", bound=Callable[..., Any])
+from typing import Any
 
 
 def code_object(function: object) -> CodeType | None:
@@ -72,16 +68,6 @@ def captured_by(function: object) -> dict[str, Any]:
         with suppress(ValueError):  # it is not assigned yet
             found[name] = cell.cell_contents
     return found
-
-
-def returns_coroutine(function: _F) -> _F:
-    """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(function)
-    # Python 3.11 only reports this flag. Whether a call runs the body depends on the bytecode.
-    code = function.__code__
-    function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
-    return function
 
 
 @functools.lru_cache(4_096)

@@ -35,21 +35,10 @@ def _reveals_factories(make_dataclass: Any) -> bool:
     return wrap_default_factory(kind, "id", int, staticmethod) is not None
 
 
-def _starts_commands(backend: Any) -> bool:
-    if (execute := private(backend, "_execute")) is None:  # up to Deep Agents 0.7.32
-        return uses("subprocess", "run")(backend.execute)
-    return uses("subprocess", "Popen", "_communicate", "_CommandTimeout")(execute)
-
-
-_TIMEOUT: Final = ("timeout", "timeout_handle", "waiter")
-
 HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
     "a timeout around a durable call may not expire in a wait, or not be replayed": {
         "asyncio:Timeout": finds_nested_timeout,
-        "asyncio:tasks._wait": _frame("_wait", *_TIMEOUT),
-        "asyncio:tasks.wait_for": (
-            _frame("wait_for", "fut", *_TIMEOUT) if sys.version_info < (3, 12) else exists
-        ),
+        "asyncio:tasks._wait": _frame("_wait", "timeout", "timeout_handle", "waiter"),
         "contextlib:ExitStack": uses("_exit_callbacks"),
         "anyio._backends._asyncio:TaskGroup.__aexit__": _frame("TaskGroup.__aexit__", "self"),
     },
@@ -66,13 +55,6 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "asyncio:Task._log_traceback": exists,
         "concurrent.futures:Future": uses("_exception"),
         "concurrent.futures.thread:_WorkItem.run": _frame("_WorkItem.run", "self", "future"),
-    },
-    "a step whose TaskGroup has failed may be taken for cancelled, and not be retried": {
-        "asyncio:TaskGroup": (
-            uses("TaskGroup.__aexit__", "et", "_parent_cancel_requested")
-            if sys.version_info < (3, 13)
-            else exists
-        ),
     },
     "a strict run may miss a step's change to its argument, which a replay then loses": {
         "asyncio:Future": uses("_callbacks"),
@@ -133,7 +115,9 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "langgraph.prebuilt:ToolNode": uses("_tools_by_name"),
     },
     "a command of Deep Agents' local shell may outlive its step": {
-        "deepagents.backends:local_shell.LocalShellBackend": _starts_commands,
+        "deepagents.backends:local_shell.LocalShellBackend._execute": uses(
+            "subprocess", "Popen", "_communicate", "_CommandTimeout"
+        ),
         "deepagents.backends:protocol.SandboxBackendProtocol.aexecute": exists,
     },
     "an approval in Pydantic AI may not be tied to the tool calls that it was asked for": {

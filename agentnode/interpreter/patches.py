@@ -15,7 +15,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import FrameType, ModuleType
 from typing import Any, Final
 
-from agentnode.interpreter.functions import captured_names, cells_of, returns_coroutine
+from agentnode.interpreter.functions import captured_names, cells_of
 from agentnode.interpreter.internals import private
 from agentnode.interpreter.stack import frames_from, module_of, site_of
 
@@ -43,7 +43,7 @@ def _wrap_once(kind: type, name: str, wrap: _Wrap) -> None:
         if wrap.__qualname__ not in applied:
             wrapper = functools.wraps(original)(wrap(original))
             if inspect.iscoroutinefunction(original):  # `mock.patch` then makes an AsyncMock
-                returns_coroutine(wrapper)
+                inspect.markcoroutinefunction(wrapper)
             vars(wrapper)["wrapped_by_agentnode"] = (*applied, wrap.__qualname__)
             setattr(kind, name, wrapper)
         _wrapped.add(key)
@@ -165,7 +165,7 @@ def wrap_default_factory(kind: type, field: str, factory: object, wrapper: type)
     found = None
     for init in (vars(base).get("__init__") for base in kind.__mro__):
         cells = dict(zip(captured_names(init), cells_of(init), strict=False))
-        if cell := cells.get(f"_dflt_{field}") or cells.get(f"__dataclass_dflt_{field}__"):
+        if cell := cells.get(f"__dataclass_dflt_{field}__"):
             if cell.cell_contents is factory:
                 cell.cell_contents = wrapper(factory)
             if found is None and isinstance(cell.cell_contents, wrapper):
@@ -174,8 +174,8 @@ def wrap_default_factory(kind: type, field: str, factory: object, wrapper: type)
 
 
 def watch_thread_starts(on_start: Callable[[threading.Thread], None]) -> None:
-    """Call a function before any thread starts. A process can have one such function. Not every
-    supported version of Python raises an audit event for a new thread."""
+    """Call a function before any thread starts. A process can have one such function. An audit hook
+    would miss the threads of gevent."""
 
     def reporting(original: Callable[..., None]) -> Callable[..., None]:
         def start(self: threading.Thread) -> None:

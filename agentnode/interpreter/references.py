@@ -29,5 +29,5 @@ def _references_from(holders: list[object]) -> Counter[int]:
 
 def _count(objects: dict[int, object], key: int) -> int:
     """Count the references to an object, apart from the one in `objects`."""
-    unheld = {key: object()}  # its count differs between versions of Python
+    unheld = {key: object()}  # its count is an implementation detail
     return sys.getrefcount(objects[key]) - sys.getrefcount(unheld[key])

@@ -5,24 +5,18 @@ from __future__ import annotations
 import ast
 import functools
 import linecache
-import threading
 import warnings
 from types import (
     CodeType,
     FunctionType,
 )
-from typing import Final
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
-_parsing: Final = threading.Lock()
-
 
 def parse(source: str | bytes) -> ast.Module:
-    """Parse in one thread at a time. Concurrent calls of `ast.parse` can raise SystemError in some
-    versions of Python."""
-    with _parsing:
-        return ast.parse(source)
+    """Return the syntax tree of a module."""
+    return ast.parse(source)
 
 
 def definition_of(function: FunctionType) -> Definition | None:
@@ -36,7 +30,7 @@ def definition_of(function: FunctionType) -> Definition | None:
 def _definitions(source: str) -> dict[tuple[str, int], Definition]:
     try:
         with warnings.catch_warnings(action="ignore"):  # the import has reported them
-            tree = parse(source)
+            tree = ast.parse(source)
     except SyntaxError, ValueError:
         return {}
     found: dict[tuple[str, int], Definition] = {}
@@ -64,7 +58,7 @@ def managers_around(code: CodeType, line: int) -> list[list[str]]:
 @functools.lru_cache(64)
 def _blocks_in(file: str) -> list[ast.With]:
     try:
-        tree = parse("".join(linecache.getlines(file)))
+        tree = ast.parse("".join(linecache.getlines(file)))
     except SyntaxError, ValueError:  # the file has changed since it was imported
         return []
     return [node for node in ast.walk(tree) if isinstance(node, ast.With)]

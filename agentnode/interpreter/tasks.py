@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
-import traceback
 from collections.abc import Sequence
 from types import (
     FrameType,
@@ -50,21 +49,6 @@ def has_unretrieved_exception(task: asyncio.Task[Any] | None) -> bool:
 def unfinished_items(queue: Any) -> int:
     """Return how many items of an `asyncio.Queue` still lack their `task_done`."""
     return private(queue, "_unfinished_tasks") or 0
-
-
-def leftover_cancellations(error: BaseException | None) -> int:
-    """Return how many cancellations the task groups behind this error have left pending. Before
-    Python 3.13, a group leaves one if a child fails after the end of its block."""
-    groups, seen = set[int](), set[int]()
-    while sys.version_info < (3, 13) and error is not None and id(error) not in seen:
-        seen.add(id(error))
-        for frame, _ in traceback.walk_tb(error.__traceback__):
-            if frame.f_code.co_qualname == "TaskGroup.__aexit__":
-                group, has_ended = frame.f_locals.get("self"), frame.f_locals.get("et") is None
-                if has_ended and private(group, "_parent_cancel_requested"):
-                    groups.add(id(group))
-        error = error.__context__
-    return len(groups)
 
 
 def is_full(reader: asyncio.StreamReader | None) -> bool:

@@ -98,7 +98,7 @@ def running_instance(thread: int, method: Callable[..., Any]) -> Any:
 
 def running_context(thread: int, loop: asyncio.AbstractEventLoop) -> Context | None:
     """Return the context of the code that the event loop of another thread is running."""
-    if sys.version_info >= (3, 12) and (task := asyncio.current_task(loop)):
+    if task := asyncio.current_task(loop):
         return task.get_context()
     run = private(asyncio.Handle, "_run")
     return private(running_instance(thread, run), "_context") if run else None

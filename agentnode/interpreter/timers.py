@@ -21,8 +21,6 @@ from typing import Any, Final, NamedTuple
 from agentnode.interpreter.coroutines import await_chain
 from agentnode.interpreter.internals import private
 
-# `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
-_WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
 # What `async for` and `anext` await.
 _GENERATOR_AWAITABLES: Final = ("async_generator_asend", "anext_awaitable")
 _EXITS: Final = ("__aexit__", "__exit__")
@@ -31,11 +29,11 @@ _rescheduled: Final = weakref.WeakKeyDictionary[asyncio.Future[None], float]()
 
 
 class _Waiter(NamedTuple):
-    """The timeout of one of these functions, with the methods of an `asyncio.Timeout`."""
+    """The timeout of an `asyncio.wait`, with the methods of an `asyncio.Timeout`. The wait ends
+    when `future`, its local variable `waiter`, is done."""
 
     future: asyncio.Future[None]
     handle: asyncio.TimerHandle
-    awaited: asyncio.Future[Any] | None  # by `wait_for`, which cancels it
 
     def when(self) -> float:
         return _rescheduled.get(self.future, self.handle.when())
@@ -83,17 +81,12 @@ def is_of_asyncio(timer: Timer) -> bool:
 
 def is_waiting_with_timeout(work: Any) -> bool:
     """Return whether a coroutine is in an `asyncio.wait` that will return by itself."""
-    return any(type(one) is _Waiter and one.awaited is None for one in timers_of(work))
+    return any(type(one) is _Waiter for one in timers_of(work))
 
 
 def has_cancelled(timer: Timer) -> bool:
     """Return whether a timeout has cancelled what it encloses, which `asyncio.wait` never does."""
-    if not isinstance(timer, _Waiter):
-        return timer.expired()
-    work = timer.awaited
-    if work is None or not (work.done() and timer.expired()):
-        return False
-    return work.cancelled() or isinstance(work.exception(), asyncio.CancelledError)  # a `gather`
+    return not isinstance(timer, _Waiter) and timer.expired()
 
 
 def timers_of(work: Any) -> Iterator[Timer]:
@@ -103,10 +96,10 @@ def timers_of(work: Any) -> Iterator[Timer]:
     for one, frame in await_chain(work, *_GENERATOR_AWAITABLES):
         if getattr(one, "cr_running", False):
             break
-        if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
+        if frame.f_code.co_name == "_wait" and frame.f_globals is vars(asyncio.tasks):
             names = frame.f_locals
             if names.get("timeout_handle") is not None and "waiter" in names:
-                yield _Waiter(names["waiter"], names["timeout_handle"], names.get("fut"))
+                yield _Waiter(names["waiter"], names["timeout_handle"])
         elif frame.f_code.co_name == "__aexit__":  # a task group waits here for its tasks
             others.append(frame.f_locals.get("self"))
         yield from _entered(gc.get_referents(one), stacks, others)
@@ -171,8 +164,8 @@ def _entered(
 
 
 def _managers(objects: Sequence[Any]) -> Iterator[object]:
-    """Each `with` block keeps its exit method on the stack: as a bound method, or from Python 3.14
-    as a function that is followed by the context manager."""
+    """Each `with` block keeps its exit method on the stack, as a function that is followed by the
+    context manager, or as a bound method. Exit stacks keep bound methods."""
     for one, following in zip_longest(objects, objects[1:]):
         if type(one) is MethodType and getattr(one, "__name__", "") in _EXITS:
             yield one.__self__

@@ -11,11 +11,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from pydantic import TypeAdapter
+
 from agentnode.base.values import UNUSABLE, annotated
 from agentnode.handler.registry import Registry
 from agentnode.interpreter.functions import bytecode_of
 from coord.client.serializer.annotations import annotation_of, signature_of
-from coord.client.serializer.typed_dicts import adapter_of
 
 # Addresses of objects, and the ids in the references of pydantic, differ between processes.
 _PER_PROCESS: Final = re.compile(r" at 0x[0-9a-f]+|(?<=:)(?:str:)?\d{6,}")
@@ -36,7 +37,7 @@ def _parameters(function: Any) -> Iterator[str]:
         hint = None
         try:
             hint = annotation_of(annotated(function), name, extras=True)
-            yield from _parts(adapter_of(hint).core_schema)
+            yield from _parts(TypeAdapter(hint).core_schema)
         except UNUSABLE:  # the context, for example
             yield repr(hint)
 

@@ -149,8 +149,6 @@ class _Sentinels:
 
 
 def _has_children_in_group() -> bool:
-    if not hasattr(os, "waitid"):  # macOS before Python 3.13: only reaped children are noticed
-        return False
     try:
         os.waitid(os.P_PGID, os.getpgrp(), os.WEXITED | os.WNOHANG | os.WNOWAIT)
     except ChildProcessError:

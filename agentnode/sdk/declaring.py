@@ -9,12 +9,13 @@ from functools import lru_cache
 from types import GenericAlias, NoneType
 from typing import Any, Final
 
+from pydantic import TypeAdapter
+
 from agentnode.base.declarations import Declaration
 from agentnode.sdk.key_paths import KeyPath, list_depth
 from agentnode.sdk.keys import ArgumentKey, is_debounce_key
 from agentnode.sdk.options import HEDGE, spec_of
 from agentnode.sdk.signature import TaskSignature
-from coord.client.serializer.typed_dicts import adapter_of
 from coord.client.tasks.convert import spec_message
 from coord.pb import task_type_pb2 as pb
 
@@ -99,7 +100,7 @@ def _new_schema(annotation: Any) -> dict[str, Any] | None:
         return None
     try:
         with warnings.catch_warnings(action="ignore"):
-            return adapter_of(annotation).json_schema()
+            return TypeAdapter(annotation).json_schema()
     except Exception:  # a type can have a validator but no JSON Schema
         return None
 

@@ -16,6 +16,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Generic, Literal, Self, TypeVar
 
+from pydantic import TypeAdapter
+
 from agentnode.base.durations import Duration, Share, looks_like_a_count, to_ms, to_permille
 from agentnode.base.values import ValueType
 from agentnode.handler.draft import current, workflow_only
@@ -24,7 +26,6 @@ from agentnode.sdk.maps import with_lists
 from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client.durations import option_value
-from coord.client.serializer.typed_dicts import adapter_of
 from coord.client.tasks.convert import spec_message
 from coord.common.task_options.table import OPTIONS
 from coord.workflow.builder import HasOptions, Mappable, NodeBuilder
@@ -152,7 +153,7 @@ def approve(
     elif on_timeout != "fail":
         current().warn(f"{name!r} has on_timeout but no timeout, so it waits forever: add timeout=")
     if answer is not None:
-        options["answer_schema"] = adapter_of(answer).json_schema()
+        options["answer_schema"] = TypeAdapter(answer).json_schema()
     kind = ValueType(Any if answer is None else answer)
     return _added(Approval(current().free_name(name), {"approve": options}, kind))
 

@@ -10,8 +10,8 @@ T = TypeVar("T")
 
 
 async def shielded(work: Awaitable[T]) -> T:
-    """Await the work, as with `asyncio.shield`. From Python 3.14 on, that prints a traceback if the
-    work fails after its caller has gone, which calls to a cluster may well do."""
+    """Await the work, as with `asyncio.shield`. That prints a traceback if the work fails
+    after its caller has gone, which calls to a cluster may well do."""
     running = asyncio.ensure_future(work)
     running.add_done_callback(_retrieve)
     await asyncio.wait({running})

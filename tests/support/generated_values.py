@@ -7,14 +7,13 @@ import enum
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, TypedDict
 from uuid import UUID
 
 import pydantic
 from hypothesis import strategies as st
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, SecretStr
 from pydantic.alias_generators import to_camel
-from typing_extensions import TypedDict
 
 
 class Colour(enum.StrEnum):

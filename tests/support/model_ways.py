@@ -38,8 +38,6 @@ ADAPTERS = (
     "langgraph_anthropic",
 )
 WAYS = (*ASYNC, *STREAMED, *BLOCKING, *ADAPTERS)
-# That timeout can swallow a cancellation on Python 3.11.
-_LANGCHAIN = {"stream_chunk_timeout": None}
 
 
 def _chat(prompt: str) -> list[Any]:
@@ -149,7 +147,6 @@ class Ways:
             model=GPT,
             api_key="dummy",
             stream_usage=True,
-            **_LANGCHAIN,
             http_client=self._blocking_http,
             root_async_client=self._openai,
             async_client=self._openai.chat.completions,
@@ -157,9 +154,7 @@ class Ways:
         return await self._graph(ctx, model, prompt)
 
     async def langgraph_anthropic(self, ctx: Context, prompt: str) -> str:
-        model = ChatAnthropic(
-            model=CLAUDE, api_key="dummy", base_url=self._url, max_tokens=99, **_LANGCHAIN
-        )
+        model = ChatAnthropic(model=CLAUDE, api_key="dummy", base_url=self._url, max_tokens=99)
         vars(model)["_async_client"] = self._anthropic  # it has no argument for a client
         return await self._graph(ctx, model, prompt)
 

@@ -20,7 +20,6 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
-from agentnode.interpreter.tasks import leftover_cancellations
 from agentnode.interpreter.timers import Timer
 from agentnode.replay.calls import pausing
 from agentnode.replay.calls.asides import keep_unread, unread_value
@@ -420,8 +419,6 @@ class DurableCall:
                 except asyncio.CancelledError, GeneratorExit, TaskSuspended:
                     raise
                 except BaseException as error:
-                    if tries.may_follow(error):
-                        self._take_back(leftover_cancellations(error))
                     if not tries.is_postponed and (self._was_cancelled or not tries.allow(error)):
                         raise
                 tries.end()
@@ -650,11 +647,6 @@ class DurableCall:
     @property
     def _was_cancelled(self) -> bool:
         return self._task is not None and self._task.cancelling() > self._cancels
-
-    def _take_back(self, cancellations: int) -> None:
-        for _ in range(cancellations):
-            if self._task is not None and self._was_cancelled:
-                self._task.uncancel()
 
     def _timeouts(self) -> dict[str, Timer]:
         return {} if self._branch is None else timeouts.enclosing(self._branch)

@@ -155,13 +155,6 @@ class Tries:
 
     # ---- after a try
 
-    def may_follow(self, error: BaseException) -> bool:
-        """Return whether any of the reasons for another try may apply to this error."""
-        is_outage = (
-            self._run.rules.failures.waits_out_outages and outage_delay_ms(error) is not None
-        )
-        return self.is_postponed or self._policy is not None or is_outage
-
     def allow(self, error: BaseException) -> bool:
         """Return whether the step is tried again after this error."""
         run, scope = self._run, self.scope

@@ -19,7 +19,6 @@ from types import CodeType, CoroutineType, FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
 from agentnode.interpreter.functions import captured_by
-from agentnode.interpreter.source import parse
 from agentnode.replay.default import stamps
 from agentnode.replay.default.hints import Code, code_of, frames_of
 from agentnode.replay.journal.marks import digest
@@ -141,7 +140,7 @@ class Reach:
         self.objects: dict[int, object] = {}  # by their IDs, which this keeps valid
         self.resumable: list[FunctionType] = []
         self._program, self._follows_data = program, follows_data
-        self._follows_annotations = follows_annotations  # a function of its class from Python 3.14
+        self._follows_annotations = follows_annotations  # they are a function of their class
         self._attributes: dict[str, list[object]] = defaultdict(list)  # until code names them
         self._todo: list[object] = []
 
@@ -285,7 +284,7 @@ def _used_definitions(
 
 @functools.lru_cache(4)
 def _parsed(text: str) -> ast.Module:
-    return parse(text.encode("latin-1") if max(text, default="") <= "\xff" else text)
+    return ast.parse(text.encode("latin-1") if max(text, default="") <= "\xff" else text)
 
 
 def _definitions(body: Iterable[ast.AST], handler_line: int) -> Iterator[tuple[str, ast.stmt]]:

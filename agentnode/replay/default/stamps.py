@@ -17,8 +17,6 @@ from collections import defaultdict
 from types import CodeType
 from typing import Final
 
-from agentnode.interpreter.source import parse
-
 PYTHON: Final = f"{sys.version_info.minor:02X}{sys.version_info.micro:02X}"
 
 _IGNORED_FIELDS: Final = ("ctx", "kind", "type_comment")
@@ -71,7 +69,7 @@ def syntax_of_function(code: CodeType) -> str:
 def _functions_in(text: str) -> _Functions:
     functions: _Functions = defaultdict(str)
     try:
-        syntax(parse(text), functions)
+        syntax(ast.parse(text), functions)
     except SyntaxError, ValueError, RecursionError:
         return {}
     return functions

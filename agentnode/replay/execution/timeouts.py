@@ -85,8 +85,8 @@ def paused(branch: Branch | None) -> Iterator[Callable[[], None]]:
 
 
 def outermost_first(names: Iterable[str]) -> list[str]:
-    """Sort names from `enclosing`. Unlike the names, their order is the same in every version of
-    Python, although `wait_for` starts a task in some."""
+    """Sort names from `enclosing`. Unlike the names, their order is the same in journals from
+    Python 3.11, whose `wait_for` started a task."""
     return sorted(names, key=lambda name: (-int(name.split(".")[0]), int(name.split(".")[1])))
 
 

@@ -166,7 +166,7 @@ class _Gzip(gzip.GzipFile):
         try:
             super().close()
         finally:
-            # Newer Pythons have a buffer, which would write what a dead process has left in it.
+            # The buffer would write what a dead process has left in it.
             if hasattr(self, "_buffer_size"):
                 vars(self)["_buffer"].raw.close()
 

@@ -142,7 +142,7 @@ async def decide(
 def _who_is_logged_in() -> str:
     try:
         return getpass.getuser()
-    except ImportError, KeyError, OSError:  # a user without a name
+    except OSError:  # a user without a name
         return ""
 
 

@@ -11,20 +11,16 @@ import contextlib
 import functools
 import inspect
 import linecache
-import sys
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from types import CodeType, SimpleNamespace
 from typing import Any
 
 
 def signature_of(function: Callable[..., Any], **options: Any) -> inspect.Signature:
-    """Return a signature. Unlike `inspect.signature` on Python 3.14, this allows unknown names."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(function, annotation_format=Format.FORWARDREF, **options)
-    return inspect.signature(function, **options)
+    """Return a signature whose annotations may have undefined names."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF, **options)
 
 
 def written_annotations(function: Any) -> Mapping[str, Any]:
@@ -32,11 +28,7 @@ def written_annotations(function: Any) -> Mapping[str, Any]:
     try:
         return getattr(function, "__annotations__", {})
     except NameError:
-        if sys.version_info >= (3, 14):
-            from annotationlib import Format, get_annotations
-
-            return get_annotations(function, format=Format.FORWARDREF)
-        raise
+        return get_annotations(function, format=Format.FORWARDREF)
 
 
 def annotation_of(function: Any, name: str, *, extras: bool = False, search: bool = True) -> Any:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 import dataclasses
 import json
 from collections.abc import Callable, Iterable, Mapping
@@ -14,8 +13,8 @@ import pydantic
 import pydantic_core
 
 SECRETS: Final = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
-DICTS: Final[tuple[type[dict[Any, Any]], ...]] = (dict, getattr(builtins, "frozendict", dict))
-"""Python 3.15's `frozendict` is no subclass of `dict`."""
+DICTS: Final = (dict, frozendict)
+"""`frozendict` is no subclass of `dict`."""
 
 _T = TypeVar("_T")
 _MAX_DEPTH: Final = 32

@@ -48,7 +48,6 @@ from coord.client.serializer.records import Record, origin
 from coord.client.serializer.responses import CLASS, named_form
 from coord.client.serializer.schemas import Shapes
 from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
-from coord.client.serializer.typed_dicts import adapter_of
 
 UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 """What an annotation raises that cannot be resolved, or that pydantic does not support."""
@@ -70,7 +69,7 @@ class _Compiled:
     """What is derived from an annotation once."""
 
     def __init__(self, annotation: Any) -> None:
-        self.adapter, self._annotation = adapter_of(annotation), annotation
+        self.adapter, self._annotation = pydantic.TypeAdapter(annotation), annotation
         self._readers: dict[tuple[bool, bool, Adapt | None], pydantic_core.SchemaValidator] = {}
 
     @cached_property

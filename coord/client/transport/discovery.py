@@ -153,7 +153,6 @@ class Discovery:
             return
         self.refresh_soon()
         with contextlib.suppress(TimeoutError):
-            # In Python 3.11, `wait_for` can swallow the caller's cancellation.
             async with asyncio.timeout(min(timeout_s, max(PROBE_WAIT_S, timeout_s / 2))):
                 await self._looked.wait()
         self._looked.set()

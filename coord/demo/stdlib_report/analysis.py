@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ast
 import io
-import threading
 import tokenize
 from collections.abc import Iterator
 from typing import Any
@@ -36,9 +35,6 @@ LAYOUT = frozenset(
         tokenize.ENDMARKER,
     }
 )
-# Before Python 3.11.8, threads that parse at the same time share a counter, and one of them gets a
-# SystemError (CPython issue 106905). An agent runs each of its tasks in a thread.
-_PARSING = threading.Lock()
 
 
 def analyse_source(module: str, source: bytes) -> Figures:
@@ -60,8 +56,7 @@ def analyse_source(module: str, source: bytes) -> Figures:
         "imports": [],
     }
     try:
-        with _PARSING:
-            tree = ast.parse(source)
+        tree = ast.parse(source)
         figures["code_lines"], figures["comment_lines"] = count_lines(source)
     except SyntaxError, ValueError, tokenize.TokenError:
         figures["parsed"] = False

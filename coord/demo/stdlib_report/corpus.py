@@ -43,7 +43,7 @@ def list_modules(folder: Path, limit: int = 0) -> list[Module]:
 def _walk(folder: Path, prefix: str) -> Iterator[Module]:
     for entry in folder.iterdir():
         if entry.is_dir():
-            # A folder that cannot be imported, such as config-3.11-x86_64, holds no modules.
+            # A folder that cannot be imported, such as config-3.15-x86_64, holds no modules.
             if entry.name not in SKIPPED_FOLDERS and entry.name.isidentifier():
                 yield from _walk(entry, f"{prefix}{entry.name}/")
         elif entry.suffix == ".py":

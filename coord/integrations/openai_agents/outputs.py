@@ -11,8 +11,6 @@ import pydantic_core
 from agents import ToolOutputFileContent, ToolOutputImage, ToolOutputText
 from pydantic import TypeAdapter
 
-from coord.client.serializer.typed_dicts import adapter_of
-
 _STRUCTURED: Final = (ToolOutputFileContent, ToolOutputImage, ToolOutputText)
 
 
@@ -39,7 +37,7 @@ def output_in(tool: Any, record: dict[str, Any]) -> Any:
 
 
 def _adapter(tool: Any) -> TypeAdapter[Any]:
-    return adapter_of(typing.get_type_hints(tool.__wrapped__, include_extras=True)["return"])
+    return TypeAdapter(typing.get_type_hints(tool.__wrapped__, include_extras=True)["return"])
 
 
 def _plain(output: Any, *, has_schema: bool) -> Any:

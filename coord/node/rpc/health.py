@@ -50,8 +50,8 @@ class Health:
         while self._updates:
             shown = list(self._updates)
             await asyncio.gather(*shown)
-            # From Python 3.12 on, `gather` does not yield if all tasks are done, so the callback
-            # that removes them may not have run yet.
+            # `gather` does not yield if all tasks are done, so the callback that removes them
+            # may not have run yet.
             self._updates.difference_update(shown)
 
     def _show(self, *, serving: bool) -> None:

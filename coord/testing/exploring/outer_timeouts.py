@@ -7,7 +7,6 @@ import asyncio
 import heapq
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import Any
 
 
@@ -28,10 +27,4 @@ def hidden() -> Iterator[None]:
 
 def _cancels(timer: Any, task: Any) -> bool:
     owner: Any = getattr(timer._callback, "__self__", None)
-    if type(owner) is asyncio.Timeout:
-        return vars(owner)["_task"] is task
-    # In Python 3.11, the timer of `wait_for` and the end of its task call the same function.
-    return any(
-        isinstance(done, partial) and (done.func, done.args) == (timer._callback, timer._args)
-        for done, _ in task._callbacks or ()
-    )
+    return type(owner) is asyncio.Timeout and vars(owner)["_task"] is task

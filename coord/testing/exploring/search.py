@@ -26,7 +26,6 @@ _RESET: Final = (
     " Do not let it depend on real time, sockets or unseeded random numbers"
 )
 _EARLIER_VISITS: Final = 3
-_FEW_OBJECTS: Final = 10_000  # Python 3.12 freezes a few hundred by itself
 
 
 async def explore(
@@ -199,7 +198,7 @@ class _Search:
 def _old_objects_frozen() -> Iterator[None]:
     """Each run leaves a cluster as garbage. Collecting it would otherwise scan every imported
     module, which takes a quarter of the time or more."""
-    if gc.get_freeze_count() > _FEW_OBJECTS:  # `unfreeze` would undo the program's own freeze
+    if gc.get_freeze_count():  # `unfreeze` would undo the program's own freeze
         yield
         return
     gc.freeze()

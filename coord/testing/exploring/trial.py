@@ -26,7 +26,7 @@ WARNINGS: Final = "warnings"  # `without=` takes this as well as the kinds of fa
 _SHOWN_RUNS: Final = 5
 _UNWIND_S: Final = 60
 _MOST_ITERATIONS: Final = 300_000  # of the event loop, without a point or a move of the clock
-_ITERATIONS_TO_CANCEL: Final = 3  # from an expired timer of `wait_for` to the cancellation
+_ITERATIONS_TO_CANCEL: Final = 3  # from an expired timer to the cancellation
 _NEVER_IDLE: Final = (
     "Virtual time passes only while all coroutines wait, and one of them never does. If it polls"
     " with asyncio.sleep(0), sleep for longer or wait for an event."

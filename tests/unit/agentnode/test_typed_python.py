@@ -1,8 +1,6 @@
-"""Ordinary annotations in tasks and steps, on every supported version of Python."""
+"""Ordinary annotations in tasks and steps."""
 
 # ruff: noqa: F811
-import builtins
-import sys
 from collections.abc import AsyncIterable, AsyncIterator, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import date
@@ -15,15 +13,11 @@ import pytest
 from agentnode import Agent, Context
 from agentnode.replay.journal.call import effect_of
 from coord.client.serializer.typed import ValueType
-from coord.client.serializer.typed_dicts import adapter_of
 from tests.support.strict import act, app, world  # noqa: F401
 
 T = TypeVar("T")
 DAY = date(2030, 1, 2)
 both_rules = pytest.mark.parametrize("strict", [True, False])
-# Each case runs with the nearest equivalent on an older Python.
-frozen = getattr(builtins, "frozendict", dict)
-UNKNOWN = "Unknown" if sys.version_info >= (3, 14) else "'Unknown'"
 
 
 class Line(TypedDict):
@@ -73,7 +67,7 @@ class Row(Protocol):
         (Box[Line], Box({"due": DAY}, [Order({"due": DAY})])),
         (Batch, Batch(days=[DAY])),
         (Iterable[Line], [{"due": DAY}]),
-        (frozen[str, date], frozen(a=DAY)),
+        (frozendict[str, date], frozendict(a=DAY)),
     ],
 )
 async def test_a_value_arrives_equal_in_tasks_and_steps(cluster, annotation, value):
@@ -98,7 +92,7 @@ def test_a_typed_dict_is_validated_and_has_a_json_schema():
         ValueType(Note).write({"text": "a"})
     with pytest.raises(ValueError, match="'other' would be dropped"):
         ValueType(Note).write({"due": DAY, "other": 1})
-    assert adapter_of(Note).json_schema()["required"] == ["due"]
+    assert pydantic.TypeAdapter(Note).json_schema()["required"] == ["due"]
 
 
 def test_a_generator_stays_an_iterator():
@@ -169,7 +163,7 @@ def quote(order) -> int:
 @both_rules
 async def test_a_frozendict_identifies_its_call(app, strict):
     async def work(ctx, amounts):
-        quotes = {one: await ctx.step(quote, frozen(amount=one)) for one in amounts}
+        quotes = {one: await ctx.step(quote, frozendict(amount=one)) for one in amounts}
         await ctx.wait("go")
         return [quotes[10], quotes[999]]
 
@@ -185,7 +179,9 @@ async def test_a_frozendict_identifies_its_call(app, strict):
 @both_rules
 async def test_a_change_inside_a_frozendict_is_not_lost(app, strict):
     async def work(ctx):
-        await ctx.step(lambda one: one["items"].append("tea"), order := frozen(items=[]), key="add")
+        await ctx.step(
+            lambda one: one["items"].append("tea"), order := frozendict(items=[]), key="add"
+        )
         await ctx.sleep(30_000)
         return order["items"]
 
@@ -198,8 +194,8 @@ async def test_a_change_inside_a_frozendict_is_not_lost(app, strict):
 
 async def test_callbacks_may_name_types_that_only_type_checkers_know(app):
     names = {"seen": (seen := set())}
-    exec(f"def timed(operation) -> {UNKNOWN}: yield seen.add('timed')", names)
-    exec(f"def redact(name, inputs: {UNKNOWN}): seen.add('redact')", names)
+    exec("def timed(operation) -> Unknown: yield seen.add('timed')", names)
+    exec("def redact(name, inputs: Unknown): seen.add('redact')", names)
 
     async def work(ctx):
         return await ctx.step(act, "load")

@@ -13,7 +13,6 @@ from coord.client.transport.discovery import Discovery
 async def test_a_cancellation_is_not_lost_when_the_look_ends(
     turns: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`asyncio.wait_for` of Python 3.11 drops a cancellation that coincides with its result."""
     discovery = Discovery(["127.0.0.1:1"])
     monkeypatch.setattr(discovery, "refresh_soon", lambda: None)
 

@@ -3,7 +3,7 @@
 import dataclasses
 import json
 from datetime import date
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypedDict
 
 import pydantic
 import pytest
@@ -19,7 +19,6 @@ from pydantic import (
     model_serializer,
     model_validator,
 )
-from typing_extensions import TypedDict
 
 from coord.client.serializer.dropping import dropped_fields, renamed_fields
 from coord.client.serializer.typed import ValueType

@@ -122,7 +122,7 @@ def test_modules_are_listed_by_name_without_tests_and_odd_folders(tmp_path: Path
         "pack/a.py",
         "pack/tests/t.py",
         "test/x.py",
-        "config-3.11/c.py",
+        "config-3.15/c.py",
         "site-packages/s.py",
         "data.txt",
     ):

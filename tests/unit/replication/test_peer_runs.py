@@ -392,8 +392,7 @@ def run_of(cluster: RealCluster, node_id: str) -> int:
 
 
 def on_uvloop(run: Coroutine[Any, Any, None]) -> None:
-    """As nodes run. Python 3.11's own loop leaves a connection open, with a warning, that came in
-    the moment in which a node stops to listen."""
+    """Run a scenario on the event loop that nodes use."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run)
 

@@ -244,7 +244,6 @@ def test_the_sandbox_limits_memory() -> None:
         sandbox.call(operator.mul, "a", sandbox.MAX_MEMORY_BYTES, cpu_s=60)
 
 
-@pytest.mark.skipif(not hasattr(os, "waitid"), reason="macOS has os.waitid only from Python 3.13")
 def test_a_sandbox_that_has_exited_is_replaced() -> None:
     first = sandbox.call(os.getpid, cpu_s=1)
     os.kill(first, signal.SIGALRM)  # as when it has been idle

@@ -28,12 +28,11 @@ _MAX_STEPS: Final = 700_000  # enough for 8 MiB of the smallest parts
 _MAX_STEPS_TO_FIND: Final = 30_000  # the caller is not authorized yet
 _MATCHED_DEPTH: Final = 8  # each bracket of a deeper value costs a step
 
-# These use atomic groups, because possessive groups misbehave before Python 3.11.5.
-_CHARACTERS: Final = rb'(?>(?:[^"\\]++|\\.)*)'
+_CHARACTERS: Final = rb'(?:[^"\\]++|\\.)*+'
 _FLAT: Final = rb'[^"\[\]{}]++|"' + _CHARACTERS + b'"'
-_nested = rb"(?>(?:%s)*)" % _FLAT
+_nested = rb"(?:%s)*+" % _FLAT
 for _ in range(_MATCHED_DEPTH):
-    _nested = rb"(?>(?:%s|[\[{]%s[\]}])*)" % (_FLAT, _nested)
+    _nested = rb"(?:%s|[\[{]%s[\]}])*+" % (_FLAT, _nested)
 _STRING_CONTENT: Final = re.compile(_CHARACTERS)
 _BALANCED: Final = re.compile(_nested)
 _OBJECT_AND_COMMA: Final = re.compile(rb"\s*+\{%s\}\s*+," % _nested)

@@ -30,12 +30,10 @@ ISOLATED = [one for one in CONSEQUENCES if one.startswith(("aiohttp", "hypercorn
 # What is renamed inside each function or class.
 RENAMES = {
     "asyncio:tasks._wait": "_wait waiter timeout timeout_handle",
-    "asyncio:tasks.wait_for": "waiter timeout_handle fut" * (sys.version_info < (3, 12)),
     "asyncio:tasks.as_completed": "fs",
     "asyncio:futures._chain_future": "_chain_future",
     "asyncio:Task": "_fut_waiter",
     "asyncio:Future": "_callbacks",
-    "asyncio:TaskGroup": "et _parent_cancel_requested" * (sys.version_info < (3, 13)),
     "asyncio:Queue": "_unfinished_tasks",
     "asyncio:BaseEventLoop": "_default_executor",
     "asyncio:StreamReader": "_paused",
@@ -58,7 +56,7 @@ RENAMES = {
     "google.genai:client.Client": "_api_client _interactions",
     "langgraph.prebuilt:ToolNode": "_tools_by_name",
     "pydantic_ai:_utils.run_in_executor": "run_sync",
-    "deepagents.backends:local_shell.LocalShellBackend": "_execute Popen _communicate",
+    "deepagents.backends:local_shell.LocalShellBackend._execute": "Popen _communicate",
     "pydantic_ai:capabilities.HandleDeferredToolCalls": "partial _ask_with_token",
     "pydantic_ai:external_events._OperationAsk": "inline",
     "pydantic_ai:Agent": "_output_validators",
@@ -132,8 +130,7 @@ def test_every_private_name_of_the_package_is_checked():
     table = Path(hooks.__file__)
     sources = "".join(one.read_text("utf-8") for one in table.parent.glob("*.py") if one != table)
     used = set(re.findall(r'["\w)]\.?(?<=[".])(?<!self\.)(?<!sys\.)(_[a-zA-Z]\w+)', sources))
-    probed = {"_dflt_", "_pydevd_bundle"}
-    assert used - set(re.findall(r"\w+", table.read_text("utf-8"))) == probed
+    assert used - set(re.findall(r"\w+", table.read_text("utf-8"))) == {"_pydevd_bundle"}
     assert RENAMES.keys() <= CONSEQUENCES.keys()
 
 

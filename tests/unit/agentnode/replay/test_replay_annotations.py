@@ -65,9 +65,7 @@ async def unknown(ctx: sdk.Context) -> None:
 async def double(number: int, ctx: Database) -> int:
     return 2 * number
 """
-HEADERS = {"strings": "from __future__ import annotations"}
-if sys.version_info >= (3, 14):
-    HEADERS["deferred"] = ""
+HEADERS = {"strings": "from __future__ import annotations", "deferred": ""}
 
 
 @pytest.fixture(params=HEADERS)
