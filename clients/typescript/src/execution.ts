@@ -88,6 +88,7 @@ export class Execution implements Owner {
   readonly ended: Promise<Ending>;
   history = new History([]);
 
+  readonly #ending = Promise.withResolvers<Ending>();
   readonly #calls: Call[] = [];
   readonly #ready: { call: Call; position: number }[] = []; // the lowest position last
   readonly #unstarted: Call[] = [];
@@ -108,7 +109,6 @@ export class Execution implements Owner {
   #timer: NodeJS.Timeout | undefined;
   #controller: AbortController | undefined;
   #abortReason: string | undefined;
-  #resolve!: (ending: Ending) => void;
 
   constructor(
     readonly claim: ClaimedTask,
@@ -124,7 +124,7 @@ export class Execution implements Owner {
     this.journal = new Journal(claim, services.sessions, services.writes, host);
     this.waits = new Waits(claim, services.sessions, this.journal, host);
     this.blocks = new Blocks(services.sessions, this.journal, host.onIdle);
-    this.ended = new Promise<Ending>((resolve) => (this.#resolve = resolve)).then(async (ending) => {
+    this.ended = this.#ending.promise.then(async (ending) => {
       await this.#stopWork(ending);
       return ending;
     });
@@ -177,7 +177,7 @@ export class Execution implements Owner {
     if (this.#unsettled) noteAbandoned(this.claim.taskId);
     this.waits.close();
     clearTimeout(this.#timer);
-    this.#resolve(ending);
+    this.#ending.resolve(ending);
     // Pooled sockets can keep a scope, and with it this object, for a long time.
     this.#calls.length = this.#ready.length = this.#unstarted.length = 0;
     this.history = new History([]);
@@ -521,6 +521,8 @@ export class Execution implements Owner {
       outcome = { value: checkSize(await pending, `the outcome of ${id}`) };
     } catch (error) {
       outcome = { failure: failureOf(error) };
+      // The errors of `fetch` have no stack trace, so nothing else would show where the handler failed.
+      outcome.failure.stack ||= `\n    at ${id}`;
       step.isStarting = false;
       const isLeft = () => hasKilledCommand(step) || (timeout !== undefined && step.isRunning);
       if (this.#isLocked(call) && isLeft()) await this.#awaitStop(() => (isLeft() ? id : undefined));

@@ -97,12 +97,15 @@ describe("a long-lived process", { concurrency: true }, () => {
     );
   });
 
-  it("names the cause of a failed fetch in the task's error and in the log", async () => {
+  it("names the cause and the step of a failed fetch in the task's error and in the log", async () => {
     const server = createServer((socket) => socket.once("data", () => socket.resetAndDestroy()));
     await once(server.listen(0, "127.0.0.1").unref(), "listening");
     const load = async () => (await fetch(`http://127.0.0.1:${server.address().port}`)).text();
     const run = await start((ctx) => ctx.step("load", load), { maxAttempts: 1 });
-    await assert.rejects(run.result(), /TypeError: fetch failed \(caused by Error: read ECONNRESET\)\n/);
+    await assert.rejects(
+      run.result(),
+      /TypeError: fetch failed \(caused by Error: read ECONNRESET\)\n +at step load$/m,
+    );
     assert.match(
       logs.find((line) => line.includes(`${run.id} failed`)),
       /ECONNRESET/,
