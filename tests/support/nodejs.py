@@ -17,18 +17,21 @@ NODE_DIR = _ROOT / "tests" / "node"
 
 
 @functools.cache
-def _find_node() -> str | None:
+def find_node() -> str:
+    """Return the path of Node.js 26 or newer, or an empty string."""
     node = shutil.which("node", path=_ROOT / ".venv/node/bin") or shutil.which("node")
-    if node is None or not (NODE_DIR / "node_modules/.package-lock.json").exists():
-        return None
-    probe = [node, "-e", "process.exit(process.features.typescript ? 0 : 1)"]
-    return None if subprocess.run(probe, check=False).returncode else node
+    if node is None:
+        return ""
+    version = subprocess.check_output([node, "--version"], text=True)
+    return node if int(version[1:].partition(".")[0]) >= 26 else ""
 
 
 def needs_node() -> str:
     """Return the path of Node.js, or skip the calling module or test."""
-    reason = "Node.js 22 or its packages are not installed: run scripts/setup-node"
-    return _find_node() or pytest.skip(reason, allow_module_level=True)
+    if not (NODE_DIR / "node_modules/.package-lock.json").exists() or not find_node():
+        reason = "Node.js 26 or its packages are not installed: run scripts/setup-node"
+        pytest.skip(reason, allow_module_level=True)
+    return find_node()
 
 
 async def run_node(

@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 import fcntl
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.support.nodejs import find_node
+
 _ROOT = Path(__file__).resolve().parents[2]
 SDK = _ROOT / "clients" / "typescript"
 TSC = SDK / "node_modules" / "typescript" / "bin" / "tsc"
-
-
-def _find_node() -> str:
-    """Prefer the machine's own Node.js, which may be older than the one of scripts/setup-node."""
-    for node in filter(None, [shutil.which("node"), shutil.which(_ROOT / ".venv/node/bin/node")]):
-        version = subprocess.run([node, "--version"], capture_output=True, text=True, check=False)
-        if version.returncode == 0 and int(version.stdout[1:].partition(".")[0]) >= 20:
-            return node
-    return ""
 
 
 def _build_if_stale() -> None:
@@ -32,10 +24,10 @@ def _build_if_stale() -> None:
             subprocess.run([NODE, TSC, "-p", SDK / "tsconfig.build.json"], check=True)
 
 
-NODE = _find_node() if TSC.exists() else ""
+NODE = find_node() if TSC.exists() else ""
 needs_typescript = pytest.mark.skipif(
     not NODE,
-    reason="Node.js 20 or the TypeScript SDK's packages are missing: run scripts/setup-node",
+    reason="Node.js 26 or the TypeScript SDK's packages are missing: run scripts/setup-node",
 )
 if NODE:
     _build_if_stale()

@@ -15,6 +15,7 @@ import pytest
 from google.protobuf import descriptor_pool
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from tests.support.nodejs import NODE_DIR
 from tests.support.pages import Page
 from tests.support.typescript import NODE, SDK, TSC, needs_typescript
 from tests.support.waiting import once_accepted
@@ -99,8 +100,18 @@ def test_a_bundled_worker_names_the_remedy(tmp_path, module_url):
     assert "Mark coord-sdk as external" in printed
 
 
-def test_the_lock_file_names_no_registry():
-    assert '"resolved"' not in (SDK / "package-lock.json").read_text()
+def test_an_older_node_is_told_to_upgrade():
+    program = """
+    Object.defineProperty(process.versions, "node", { value: "24.1.0" });
+    await import("coord-sdk").catch((error) => console.log(error.message));
+    """
+    printed = run(NODE, "--input-type=module", "-e", program)
+    assert printed == "coord-sdk needs Node.js 26 or newer, but this is 24.1.0: upgrade Node.js\n"
+
+
+@pytest.mark.parametrize("folder", [SDK, NODE_DIR], ids=["sdk", "tests"])
+def test_the_lock_file_names_no_registry(folder):
+    assert '"resolved"' not in (folder / "package-lock.json").read_text()
 
 
 @pytest.mark.parametrize(
@@ -111,46 +122,30 @@ def test_the_tests_in_javascript_pass(address, name):
     assert re.search(r"^# pass [1-9]\d*$", report, re.MULTILINE), report
 
 
-@pytest.fixture
-def dependencies(tmp_path_factory):
-    """The installed packages without their scripts: npm 10 runs `prepare` in a directory that it
-    links, even with --ignore-scripts."""
-    vendor = tmp_path_factory.mktemp("vendor")
-    (vendor / "node_modules").symlink_to(SDK / "node_modules")
-    copies = []
-    for name in json.loads((SDK / "package.json").read_text())["dependencies"]:
-        copy = shutil.copytree(SDK / "node_modules" / name, vendor / name)
-        manifest = json.loads((copy / "package.json").read_text())
-        (copy / "package.json").write_text(json.dumps(manifest | {"scripts": {}}))
-        copies.append(copy)
-    return copies
-
-
 @pytest.mark.slow
-async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path, dependencies):
+async def test_the_guide_runs_outside_the_checkout(address, client, tmp_path):
     page = Page("guides/typescript.md")
     # The SDK is already built, and other tests are using its files.
     run("npm", "pack", "--ignore-scripts", "--pack-destination", tmp_path)
     (tmp_path / "package.json").write_text('{"type": "module"}')
-    local = *dependencies, SDK / "node_modules/@types/node"
+    names = *json.loads((SDK / "package.json").read_text())["dependencies"], "@types/node"
+    local = [SDK / "node_modules" / name for name in names]
     install = "npm", "install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"
     run(*install, *tmp_path.glob("coord-sdk-*.tgz"), *local, cwd=tmp_path)
     for block in page.blocks("ts"):
         (tmp_path / block.split()[1]).write_text(block)
-    compiling = shlex.split(page.block("npx tsc").splitlines()[0])
+    compiling = shlex.split(page.block("npx tsc").splitlines()[0], comments=True)
     sources = "plan.ts", "refund.ts", "order.ts", "deposit.ts"
     # The option skips only the compiler's own declarations. Those of the SDK are still checked.
     run(NODE, TSC, "--skipDefaultLibCheck", *compiling[2:], *sources, cwd=tmp_path)
-    if tuple(map(int, run(NODE, "-v")[1:].split(".")[:2])) >= (20, 19):
-        required = run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path)
-        assert required == "function\n"
+    assert run(NODE, "-p", "typeof require('coord-sdk').Worker", cwd=tmp_path) == "function\n"
 
     env = {**os.environ, "COORD_ENDPOINTS": address}
     worker, caller = [
         await asyncio.create_subprocess_exec(
             NODE, name, cwd=tmp_path, env=env, stdout=subprocess.PIPE
         )
-        for name in ("worker.js", "submit.js")
+        for name in ("worker.ts", "submit.ts")
     ]
     try:
         task_id = (await caller.stdout.readline()).decode().strip()

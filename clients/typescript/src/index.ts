@@ -1,3 +1,5 @@
+import "./runtime.js";
+
 export { Client } from "./client.js";
 export type { Context, Task } from "./context.js";
 export type { ClientOptions } from "./credentials.js";

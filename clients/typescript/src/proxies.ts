@@ -57,9 +57,9 @@ function isInRange(host: string, range: string): boolean {
 
 /** Like gRPC, ignores a URL whose scheme is not http. */
 function parse(url: string, variable: string): Proxy | undefined {
-  if (!URL.canParse(url)) return undefined;
-  const { protocol, hostname, port, username, password } = new URL(url);
-  if (protocol !== "http:") return undefined;
+  const parsed = URL.parse(url);
+  if (parsed?.protocol !== "http:") return undefined;
+  const { hostname, port, username, password } = parsed;
   const login = unescape(password ? `${username}:${password}` : username);
   return { address: `${hostname}:${port || 80}`, variable, login };
 }

@@ -11,11 +11,12 @@ from tests.support.asgi import served
 from tests.support.nodejs import NODE_DIR, needs_node, run_node
 from tests.support.pages import Page
 from tests.support.rpc import local_node
+from tests.support.typescript import TSC, needs_typescript
 from tests.support.web import web_client
 
 PAGE = Page("guides/http.md", "Call agents from TypeScript")
 ADDRESS = "http://127.0.0.1:7700"
-COMPILE = "node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module nodenext main.mts"
+COMPILE = shlex.quote(str(TSC)) + " --noEmit --skipLibCheck --module nodenext main.mts"
 
 # Continues the guide's program, as its last paragraph describes.
 REST = """
@@ -88,6 +89,7 @@ def cuts_the_first_stream(app, streams):
     return proxy
 
 
+@needs_typescript
 @pytest.mark.slow
 async def test_the_generated_client_submits_streams_and_waits(tmp_path):
     needs_node()

@@ -147,7 +147,7 @@ async def test_the_script_of_the_page_shows_the_events(project):
     ]
     events = json.dumps([*sent, {"event": "error"}, end])  # a proxy's 502
     program = BROWSER.replace("SCRIPT", script).replace("EVENTS", events)
-    command = ["node", "--input-type=module", "--experimental-global-webcrypto", "-e", program]
+    command = ["node", "--input-type=module", "-e", program]
     seen = json.loads(subprocess.check_output(command))  # noqa: ASYNC221 - virtual time must stop
     reopened = f"/runs/t1/events?after={sent[-1]['id']}"
     assert seen["requests"] == ["/runs", "/runs/t1/events", reopened, "closed"]
