@@ -1,10 +1,9 @@
-"""The py-spy commands of docs/operations/troubleshooting.md, on a real node and a real worker."""
+"""The profiler's commands in docs/operations/troubleshooting.md, on a real node and worker."""
 
 from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -24,7 +23,6 @@ MAY_TRACE = os.geteuid() == 0 or (
 )
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not shutil.which("py-spy", path=PATH), reason="py-spy is not installed"),
     pytest.mark.skipif(not MAY_TRACE, reason="tracing another process needs root"),
 ]
 
@@ -87,19 +85,19 @@ async def keep_writing(client: Client) -> None:
 async def test_the_guide_gives_stacks_and_flame_graphs(
     node: LocalCluster, worker: Child, tmp_path: Path
 ) -> None:
-    dump = GUIDE.block("py-spy dump")
-    record = GUIDE.block("py-spy record").replace("--duration 30", "--duration 1")
-    record += "cat profile.svg; rm profile.svg"
+    dump = GUIDE.block("sampling dump")
+    record = GUIDE.block("sampling attach").replace("--duration 30", "--duration 1")
+    record += "cat profile.html; rm profile.html"
     [node_pid] = node.pids.values()
     async with Client(node.endpoints, timeout_ms=60_000) as client:
-        await until_shown(dump, node_pid, tmp_path, "MainThread", "(coord/")
+        await until_shown(dump, node_pid, tmp_path, "main thread", "coord/node/serve.py")
         writing = asyncio.create_task(keep_writing(client))
         try:
-            await until_shown(record, node_pid, tmp_path, "<svg", "proposer.py:")
+            await until_shown(record, node_pid, tmp_path, "<html", "proposer.py")
         finally:
             writing.cancel()
             await asyncio.wait([writing])
 
         await client.tasks.submit("busy", b"null", type="count_forever")
-        await until_shown(dump, worker.pid, tmp_path, "count_forever (busy_app.py:")
-        await until_shown(record, worker.pid, tmp_path, "<svg", "count_forever (busy_app.py:")
+        await until_shown(dump, worker.pid, tmp_path, "busy_app.py", "in count_forever")
+        await until_shown(record, worker.pid, tmp_path, "<html", "count_forever")
