@@ -1,7 +1,7 @@
-"""Requests of every kind that feature level 7 knows: the log that releases from 0.2.0 on record.
+"""Requests of every kind that feature level 7 knows: the log that is recorded from that level on.
 
-Only those releases run this module, in the process of `log_tool.py`. The load reads the release's
-state to find tasks that are held and workflows that are running, so that most requests succeed."""
+A release runs this module, in the process of `log_tool.py`. The load reads the release's state to
+find tasks that are held and workflows that are running, so that most requests succeed."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Any
 
 from varied_load import QUEUES, Load, Made
 
-# This also runs against earlier releases, so it uses their import paths.
-from coord.codec.envelope import NamespacedItem
-from coord.codec.kinds import CommandKind as Kind
+from coord.core.workflows.definitions.model import Approval
+from coord.node.codec.envelope import NamespacedItem
+from coord.node.codec.kinds import CommandKind as Kind
 from coord.pb import (
     auth_pb2,
     cluster_pb2,
@@ -22,11 +22,6 @@ from coord.pb import (
     wait_pb2,
 )
 from coord.pb import workflow_pb2 as flow
-
-try:  # 0.2.0
-    from coord.core.workflows.definitions import Approval
-except ImportError:
-    from coord.core.workflows.definitions.model import Approval
 
 FLOW_QUEUE = "flows"
 LIMITS = ("api", "tokens")

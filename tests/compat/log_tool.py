@@ -9,7 +9,8 @@ A script of its own: the tests run it in processes of two builds, so it imports 
     replay DATA...                              what every entry behind the snapshot gives, for each
 
 `record` and `replay` print JSON: for each index the digest of the state (every EVERY entries, and
-at the end) and a hash of the replies.
+at the end) and a hash of the replies. The recordings in data/core/ have those hashes, so `told`
+must not change.
 """
 
 from __future__ import annotations
@@ -21,24 +22,15 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from coord.codec.envelope import decode_envelope, encode_envelope, to_batch
-from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.machine import Machine
+from coord.node.codec.envelope import decode_envelope, encode_envelope, to_batch
+from coord.node.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.replication.entry_kinds import NO_OP, REGULAR
+from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.membership import encode_members
 from coord.replication.port import Member
-
-try:  # up to 0.2.0
-    from coord.journal import OsFileSystem, SnapshotMeta, SnapshotStore
-    from coord.replication.boot import OpenStorage, open_storage
-except ImportError:
-    from coord.replication.host.boot import OpenStorage, open_storage
-    from coord.wal import OsFileSystem, SnapshotMeta, SnapshotStore
-
-try:  # where the first build has them
-    from coord.replication.write_ops import AppendEntry, StoreVote
-except ImportError:
-    from coord.replication.storage.writes import AppendEntry, StoreVote
+from coord.replication.storage.writes import AppendEntry, StoreVote
+from coord.storage.wal import OsFileSystem, SnapshotMeta, SnapshotStore
 
 EVERY = 30
 TERM = 1

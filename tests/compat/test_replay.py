@@ -1,14 +1,14 @@
-"""Logs of the old build are replayed by this one to the same state, and the other way round.
+"""This build replays the logs of every release to the same state, and the last one replays ours.
 
-Nodes of a cluster apply the same log from snapshots at different indexes, some of them with one
-build and some with the other. If a rule in apply differed at the same feature level, they would
-diverge; the digests here would tell."""
+Nodes apply the same log from snapshots at different indexes, and before and after an upgrade. If a
+rule in apply differed at the same feature level, they would diverge, as the digests here would.
+`core_recorder.py` recorded the logs. Only the last release runs."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -25,39 +25,45 @@ from coord.node.codec.kinds import KIND_LEVEL, CommandKind
 from coord.node.codec.principal import principal_in
 from coord.node.codec.values import plain_of
 from tests.compat import log_tool
+from tests.compat.core_recorder import (
+    ENTRIES,
+    IMPORT_TOOL,
+    SEED,
+    SNAPSHOT_INDEX,
+    Found,
+    Log,
+    unpack,
+    write_log,
+)
 from tests.support.core_rows import read_rows
-from tests.support.old_build import NEW, Build
+from tests.support.old_build import LAST_RELEASE, NEW, OLD_COMMITS, RELEASES, Build
 
 TOOL = str(Path(__file__).with_name("log_tool.py"))
-IMPORT_TOOL = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import log_tool"
 # Later commands are replayed in `test_released_data.py` and `test_release_scenarios.py`.
 LOAD_LEVEL = 7
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-Found = dict[str, dict[str, str]]
-
-
-@dataclass(frozen=True, slots=True)
-class Recording:
-    """`found`: what each entry gave in the build that wrote it. `snapshots`: their indexes."""
-
-    folder: Path
-    found: Found
-    counts: dict[str, int]
-    snapshots: tuple[int, ...]
-
-
-def recorded(old: Build, folder: Path, seed: int, entries: int, *snapshots: int) -> Recording:
-    at = ", ".join(map(repr, map(str, (folder, seed, entries, old.level, *snapshots))))
-    script = f"{IMPORT_TOOL}; log_tool.main(iter(['record', {at}]))"
-    told = json.loads(old.run("-c", script, timeout_s=600))
-    return Recording(folder, told["found"], told["counts"], snapshots)
+LIVE = "live"  # the log that the last release writes during the test
 
 
 @pytest.fixture(scope="module")
-def recording(old: Build, tmp_path_factory: pytest.TempPathFactory) -> Recording:
-    return recorded(old, tmp_path_factory.mktemp("recorded"), 1, 380, 231)
+def live(old: Build, tmp_path_factory: pytest.TempPathFactory) -> Log:
+    return write_log(
+        old, tmp_path_factory.mktemp(LIVE), old.level, SEED + 1, ENTRIES, SNAPSHOT_INDEX
+    )
+
+
+@pytest.fixture
+def recording(request: pytest.FixtureRequest, tmp_path: Path) -> Log:
+    if request.param == LIVE:
+        return request.getfixturevalue(LIVE)
+    return Log.read(unpack(request.param, tmp_path))
+
+
+def on_logs(*in_ci: str, among: Sequence[str] = (*RELEASES, LIVE)) -> pytest.MarkDecorator:
+    cases = [pytest.param(one, marks=[pytest.mark.long] * (one not in in_ci)) for one in among]
+    return pytest.mark.parametrize("recording", cases, indirect=True)
 
 
 def replayed(build: Build, *data: Path) -> list[Found]:
@@ -77,7 +83,8 @@ def test_the_release_runs_its_own_code(old: Build) -> None:
     assert old.run("-c", script).startswith(f"{old.root}/")
 
 
-def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None:
+@on_logs(*RELEASES, among=[*RELEASES])
+def test_the_load_has_everything_in_it(recording: Log) -> None:
     """Every kind of command, and the refusals that depend on state."""
     kinds = {kind for kind in recording.counts if kind.isupper()}
     assert {
@@ -92,9 +99,9 @@ def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None
         *("TASK_NOT_FINISHED", "TASK_FINISHED", "TOO_LARGE", "INVALID_ARGUMENT"),
         *("REVISION_COMPACTED", "REVISION_IN_FUTURE", "LEASE_NOT_FOUND", "DUPLICATE_KEY"),
     } <= kinds
-    if old.level:
+    if recording.level:
         for kind in CommandKind:
-            if KIND_LEVEL.get(kind, 0) <= min(old.level, LOAD_LEVEL):
+            if KIND_LEVEL.get(kind, 0) <= min(recording.level, LOAD_LEVEL):
                 assert recording.counts.get(f"accepted {kind.name}"), kind.name
         for state in ("COMPLETED", "FAILED", "CANCELLED", "COMPENSATING", "PAUSED", "TIMED_OUT"):
             assert recording.counts.get(f"workflow {state}"), state
@@ -103,17 +110,15 @@ def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None
     assert sum("digest" in result for result in recording.found.values()) >= 12
 
 
-def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
-    starts = (0, *recording.snapshots)
-    found = replayed(NEW, *(recording.folder / str(at) for at in starts))
-    for at, results in zip(starts, found, strict=True):
-        same_from(at, results, recording.found)
+@on_logs("0.1.0", "0.2.0", LIVE)
+def test_this_build_replays_a_log_of_the_old_one(recording: Log) -> None:
+    for at in (0, *recording.snapshots):
+        same_from(at, log_tool.replay(str(recording.folder / str(at))), recording.found)
 
 
-def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Recording, old: Build) -> None:
+@on_logs("0.1.0", "0.2.0", among=["0.1.0", "0.2.0"])  # later releases store references
+def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Log) -> None:
     """The values of the load are small, so the threshold is lowered."""
-    if old.level >= VALUES_LEVEL:
-        pytest.skip("this release already stores references")
     storage = log_tool.open_data(str(recording.folder / str(recording.snapshots[0])))
     try:
         rows = read_rows(log_tool.restored(storage)[0])
@@ -151,16 +156,17 @@ def values_in(machine: Machine) -> Iterator[Value]:
     yield from (entry.outcome for entry in journal_of(machine.state).entries.values())
 
 
-def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, old: Build) -> None:
+@on_logs("0.1.0", LAST_RELEASE, among=[*RELEASES])
+def test_a_rule_that_changes_without_a_level_is_noticed(recording: Log) -> None:
     """Each release's level is given a rule of a later one, or loses one of its own."""
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
-    if old.level:
+    if recording.level:
         change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
-    if old.level >= 8:
+    if recording.level >= 8:
         change = "import coord.core.workflows.operations.start as rules; rules.EXTENSIONS_LEVEL = 0"
-    if old.level >= 9:
+    if recording.level >= 9:
         change = "from coord.core.base import levels; levels.EARLY_TASKS_LEVEL = 0"
-    if old.level >= 10:
+    if recording.level >= 10:
         change = "from coord.core.base import levels; levels.EARLY_TASKS_LEVEL = 99"
     start = recording.snapshots[0]
     data = str(recording.folder / str(start))
@@ -171,23 +177,23 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
 
 
 @pytest.mark.long  # in CI, the nodes of the rolling upgrade do that
-def test_the_old_build_replays_a_log_of_this_one(
-    recording: Recording, old: Build, tmp_path: Path
-) -> None:
+def test_the_old_build_replays_a_log_of_this_one(live: Log, old: Build, tmp_path: Path) -> None:
     """Its journal, vote and snapshots: what this build writes before the level is raised."""
-    NEW.run(TOOL, "copy", str(recording.folder / "0"), str(tmp_path / "copy"), "250")
+    NEW.run(TOOL, "copy", str(live.folder / "0"), str(tmp_path / "copy"), "250")
     (found,) = replayed(old, tmp_path / "copy")
-    same_from(250, found, recording.found)
+    same_from(250, found, live.found)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
+@pytest.mark.parametrize("level", OLD_COMMITS.values())
 @pytest.mark.parametrize("seed", range(2, 12))
-def test_long_logs(seed: int, old: Build, tmp_path: Path) -> None:
-    recording = recorded(old, tmp_path / "old", seed, 2_000, 777, 1_111)
+def test_long_logs(seed: int, level: int, old: Build, tmp_path: Path) -> None:
+    """The last release has the rules of all earlier levels, so it writes their logs too."""
+    log = write_log(old, tmp_path / "old", level, seed, 2_000, 777, 1_111)
     first, second = replayed(NEW, tmp_path / "old" / "0", tmp_path / "old" / "1111")
-    same_from(0, first, recording.found)
-    same_from(1_111, second, recording.found)
+    same_from(0, first, log.found)
+    same_from(1_111, second, log.found)
     NEW.run(TOOL, "copy", str(tmp_path / "old" / "0"), str(tmp_path / "new"), "777")
     from_new, from_own = replayed(old, tmp_path / "new", tmp_path / "old" / "777")
     # A release can diverge after its own snapshot too: see `Backlog.drop_empty_lane`.

@@ -1,8 +1,6 @@
-"""Requests of every kind, as clients of the old build send them: the log that is replayed.
+"""Requests of every kind that feature level 0 knows: the log that `log_tool.py` records.
 
-It is run by the old build only, in the process of `log_tool.py`, so that what it makes never
-changes. It knows the state from the replies, as clients do, and asks for much that is refused.
-"""
+The load knows the state from the replies, as clients do, and asks for much that is refused."""
 
 from __future__ import annotations
 
@@ -11,16 +9,10 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-# This also runs against earlier releases, so it uses their import paths.
-from coord.codec.envelope import EnvelopeItem
-from coord.codec.kinds import CommandKind as Kind
-
-try:  # where the first build has them; in its process, there is more than one coord to be found
-    from coord.rpc.gen import cluster_pb2, lock_pb2, session_pb2, task_pb2
-    from coord.rpc.gen import etcd_rpc_pb2 as etcd
-except ImportError:
-    from coord.pb import cluster_pb2, lock_pb2, session_pb2, task_pb2
-    from coord.pb import etcd_rpc_pb2 as etcd
+from coord.node.codec.envelope import EnvelopeItem
+from coord.node.codec.kinds import CommandKind as Kind
+from coord.pb import cluster_pb2, lock_pb2, session_pb2, task_pb2
+from coord.pb import etcd_rpc_pb2 as etcd
 
 QUEUES = ("alpha", "beta", "gamma")
 LOCKS = ("one", "two", "three")
