@@ -14,9 +14,11 @@ import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -149,12 +151,19 @@ async def waits_and_paused_graphs(client: Client, facts: Facts) -> Halves:
         await level13.finish_delayed_cleanup(client, cancel)
 
 
-async def advance(ledgers: dict[Halves, list[str]]) -> None:
+class Work(NamedTuple):
+    client: Client  # its own, because a worker's offer limits what its session can claim
+    halves: Halves
+    paid: list[str]
+
+
+async def advance(works: list[Work]) -> None:
     """Run the next half of each generator. All use `paid`, so each gets its own entries back."""
-    for halves, ledger in ledgers.items():
-        paid[:] = ledger
-        await anext(halves, None)
-        ledger[:] = paid
+    for work in works:
+        paid[:] = work.paid
+        with provided(lambda work=work: work.client):
+            await anext(work.halves, None)
+        work.paid[:] = paid
 
 
 @pytest.mark.parametrize("ending", ["raise", "rollback"])
@@ -166,22 +175,24 @@ async def test_the_features_survive_a_rolling_upgrade(
     addresses = endpoints(nodes.cluster)
     facts = await asyncio.to_thread(start_work, old, addresses, tmp_path)
     in_flight.outage.clear()
-    async with Client(addresses, timeout_ms=60_000) as client:
-        ledgers: dict[Halves, list[str]] = {
-            waits_and_paused_graphs(client, facts): [],  # first: its waits end after five minutes
-            cleanups_pauses_and_pins(client, facts): [],
-            locks_workspaces_and_budgets(client, facts): [],
-            transactions_costs_and_events(client, facts, tmp_path): [],
-        }
+    async with AsyncExitStack() as stack:
+        works = []
+        for finish in (
+            waits_and_paused_graphs,  # first, because its waits end after five minutes
+            cleanups_pauses_and_pins,
+            locks_workspaces_and_budgets,
+            partial(transactions_costs_and_events, folder=tmp_path),
+        ):
+            client = await stack.enter_async_context(Client(addresses, timeout_ms=60_000))
+            works.append(Work(client, finish(client, facts), []))
         async with under_load(nodes) as load:
             await roll(nodes, old, load)
-            with provided(lambda: client):
-                await advance(ledgers)
-                if ending == "raise":
-                    await raised(nodes.cluster, old)
-                else:
-                    await roll_back(nodes, old, load)
-                await advance(ledgers)
+            await advance(works)
+            if ending == "raise":
+                await raised(nodes.cluster, old)
+            else:
+                await roll_back(nodes, old, load)
+            await advance(works)
         revision = await client.kv.put("last", b"")
         await until_stored(client, time.time_ns())
     (periods,) = list_backups(tmp_path / "continuous").periods.values()
