@@ -18,6 +18,7 @@ from coord.node.history.catalog import FILLABLE, Gap, GapReason, outside
 from coord.node.history.history import History
 from coord.node.history.pages import Page, PageReader, Wanted
 from coord.node.history.store import Store
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.state_machine import ReplicatedStateMachine
 
 _POLL_S: Final = 1.0
@@ -151,7 +152,7 @@ class Copier:
             for _ in range(round(_ANSWER_S / _POLL_S)):
                 if not self._link.send(peer_id, request, False, msgpack.packb(wanted)):
                     raise ConnectionError("it is not reachable")
-                await asyncio.wait([reply], timeout=_POLL_S)
+                await wait_for_futures([reply], timeout=_POLL_S)
                 if reply.done():
                     packed: bytes = reply.result()
                     return packed

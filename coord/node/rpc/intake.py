@@ -23,6 +23,7 @@ from coord.node.rpc.call import RETRY_AFTER_MS
 from coord.node.rpc.streams.answer_room import AnswerRoom, NoRoomError
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, Code, ServiceReason
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.shares import Shares
 
 UNREAD_BYTES: Final = 256 * 1024  # the flow-control window of a call
@@ -152,7 +153,7 @@ class AnonymousReads:
         self._reads[reading] = None
         try:
             for _ in range(_ARRIVAL_PARTS):
-                await asyncio.wait({reading}, timeout=within_s and within_s / _ARRIVAL_PARTS)
+                await wait_for_futures({reading}, timeout=within_s and within_s / _ARRIVAL_PARTS)
                 if reading.cancelled():
                     break
                 if reading.done():

@@ -23,6 +23,7 @@ from coord.node.rpc.status import reason_in
 from coord.node.rpc.streams.calls import WELCOME_ID
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, Code
+from coord.node.runtime.gc import wait_for_futures
 from coord.pb import stream_pb2 as pb
 
 MAX_CALL_BYTES: Final = 64 * 1024
@@ -85,7 +86,7 @@ class MergedCalls:
         """End the stream and its calls."""
         self._reader.cancel()
         self._end()
-        await asyncio.wait({self._reader, self._writer})
+        await wait_for_futures({self._reader, self._writer})
 
     def _drop(self, number: int, timer: asyncio.TimerHandle | None, _: object) -> None:
         if timer is not None:

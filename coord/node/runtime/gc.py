@@ -16,9 +16,9 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
 # The first number is how many new objects start a young collection, the second how many young
 # collections start one of the middle generation. Each collection takes a few ms at most. The third
@@ -99,6 +99,16 @@ def drop_frames(error: BaseException) -> None:
     for cause in causes:
         if cause is not None:
             drop_frames(cause)
+
+
+async def wait_for_futures(futures: Iterable[asyncio.Future[Any]], **options: Any) -> None:
+    """Call `asyncio.wait` in a task that may be cancelled. The frame of that function refers to the
+    task, which keeps its CancelledError, so the error's traceback would close a cycle."""
+    try:
+        await asyncio.wait(futures, **options)
+    except asyncio.CancelledError as error:
+        drop_frames(error)
+        raise
 
 
 def _middle_collections() -> int:

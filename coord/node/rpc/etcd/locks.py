@@ -31,6 +31,7 @@ from coord.node.rpc.needs import reads
 from coord.node.rpc.services.context import Backend
 from coord.node.rpc.status import etcd_refusal
 from coord.node.runtime.errors import CallError, Code
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.watches import subject
 from coord.pb import etcd_election_pb2 as election_pb
 from coord.pb import etcd_lock_pb2 as lock_pb
@@ -140,7 +141,7 @@ class EtcdLockService:
             attempt = self._attempts.setdefault(key, _Attempt())
             attempt.calls += 1
             try:
-                await asyncio.wait({proposal})  # which continues if this call is cancelled
+                await wait_for_futures({proposal})  # which continues if this call is cancelled
                 _accepted(proposal.result())
                 own = await self._wait_for_turn(name, key)
                 backend.rules.check(call, READS_CONTENDERS, name)

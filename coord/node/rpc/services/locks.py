@@ -41,6 +41,7 @@ from coord.node.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.node.rpc.services.context import Backend, accepted
 from coord.node.rpc.services.lock_leaving import Contender, LockLeaving
 from coord.node.rpc.status import refusal
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.watches import subject
 from coord.pb import lock_pb2 as pb
 
@@ -117,7 +118,7 @@ class LockService:
         self._waiting[contender] += 1
         gone = True
         try:
-            await asyncio.wait({proposal})  # which goes on if this call is cancelled
+            await wait_for_futures({proposal})  # which goes on if this call is cancelled
             reply = accepted(proposal.result())
             if isinstance(reply, LockReply) and reply.queued:
                 reply = await self._wait_in_queue(contender, until)

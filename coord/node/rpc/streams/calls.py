@@ -22,6 +22,7 @@ from coord.node.rpc.status import failure_message
 from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.slices import cancel_all
 from coord.pb import stream_pb2 as pb
 
@@ -85,7 +86,7 @@ class _ClientStream(Stream):
     async def finish(self) -> None:
         """See `Stream.finish`."""
         if self._open:
-            await asyncio.wait(list(self._open.values()))
+            await wait_for_futures(list(self._open.values()))
 
     def leave(self) -> None:
         """See `Stream.leave`."""

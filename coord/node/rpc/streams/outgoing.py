@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from coord.node.rpc.streams.answer_room import Account, AnswerRoom
+from coord.node.runtime.gc import wait_for_futures
 
 MAX_MESSAGE_BYTES: Final = 1024 * 1024  # for combined parts; a larger part is sent alone
 MAX_UNSENT_BYTES: Final = 16 * 1024 * 1024
@@ -52,7 +53,7 @@ class Outgoing:
     async def flushed(self) -> None:
         """Wait until everything is written, or cannot be."""
         if self._writer is not None:
-            await asyncio.wait([self._writer])
+            await wait_for_futures([self._writer])
 
     def end(self) -> None:
         """Accept no further parts. Earlier parts are still written."""
@@ -67,9 +68,9 @@ class Outgoing:
         writer = self._writer
         try:
             if writer is not None:
-                await asyncio.wait({writer}, timeout=LAST_WRITE_S)
+                await wait_for_futures({writer}, timeout=LAST_WRITE_S)
                 writer.cancel()
-                await asyncio.wait({writer})
+                await wait_for_futures({writer})
         finally:  # gRPC cancels the call when its client disconnects
             if writer is not None:
                 writer.cancel()

@@ -27,6 +27,7 @@ from coord.node.rpc.status import failure_message, refusal, replication_failure
 from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.output.task_output import End, Feed, News, Reader
 from coord.node.runtime.parts import Leadership
 from coord.node.runtime.shares import Shares
@@ -106,7 +107,7 @@ class _OutputStream(Stream):
         """Return when the stream is over, because all tasks have ended that the client reads.
         Raises the error that ends it before."""
         failed = self.handle.failed
-        await asyncio.wait({self.over, failed}, return_when=asyncio.FIRST_COMPLETED)
+        await wait_for_futures({self.over, failed}, return_when=asyncio.FIRST_COMPLETED)
         if failed.done():
             failed.result()
 
@@ -257,7 +258,7 @@ class _RelayedStream(_OutputStream):
         back.cancel()
         if not opening.cancel() and not opening.cancelled() and opening.exception() is None:
             opening.result().cancel()
-        await asyncio.wait({back, opening})
+        await wait_for_futures({back, opening})
 
     async def _pass_back(self) -> None:
         try:

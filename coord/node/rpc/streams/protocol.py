@@ -25,7 +25,7 @@ from coord.node.rpc.streams.callers import StreamCallers
 from coord.node.rpc.streams.outgoing import Outgoing
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError
-from coord.node.runtime.gc import drop_frames
+from coord.node.runtime.gc import drop_frames, wait_for_futures
 from coord.node.runtime.parts import Part
 
 AuthenticateStream = Callable[[str, Any], Awaitable[Caller]]
@@ -184,7 +184,7 @@ class StreamHost:
             stream.leave()
         reader = asyncio.get_running_loop().create_task(self._read(stream, handle, context))
         try:
-            await asyncio.wait({reader, handle.failed}, return_when=asyncio.FIRST_COMPLETED)
+            await wait_for_futures({reader, handle.failed}, return_when=asyncio.FIRST_COMPLETED)
             if handle.failed.done():
                 handle.failed.result()
             reader.result()

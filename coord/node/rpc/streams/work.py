@@ -38,6 +38,7 @@ from coord.node.rpc.streams.credit import Credit, CreditError
 from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, ServiceReason
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost, Pause
 from coord.node.runtime.parts import Leadership
 from coord.pb import session_pb2
@@ -190,7 +191,7 @@ class _WorkerStream(Stream):
         """See `Stream.finish`."""
         self.stop()
         while work := [*self._claims.values(), *self._requests.values()]:
-            await asyncio.wait(work)
+            await wait_for_futures(work)
 
     def leave(self) -> None:
         """See `Stream.leave`."""

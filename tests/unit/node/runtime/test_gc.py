@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import weakref
 from functools import partial
 
 import pytest
 
-from coord.node.runtime.gc import ScheduledGc, building
+from coord.node.runtime.gc import ScheduledGc, building, wait_for_futures
 
 
 class Cycle:
@@ -111,3 +112,14 @@ def test_a_failed_build_freezes_nothing() -> None:
         raise ValueError("bad")
     assert gc.isenabled()
     assert gc.get_freeze_count() <= frozen  # frozen objects can still be freed
+
+
+async def test_a_task_that_is_cancelled_in_a_wait_is_freed_without_the_collector() -> None:
+    task = asyncio.create_task(wait_for_futures([asyncio.Future[None]()]))
+    await asyncio.sleep(0)
+    task.cancel()
+    await asyncio.sleep(0)
+    assert task.cancelled()
+    reference = weakref.ref(task)
+    del task
+    assert reference() is None

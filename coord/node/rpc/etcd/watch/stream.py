@@ -32,6 +32,7 @@ from coord.node.rpc.streams.outgoing import LAST_WRITE_S
 from coord.node.rpc.streams.protocol import StreamHandle
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError
+from coord.node.runtime.gc import wait_for_futures
 from coord.node.runtime.key_watches.events import MAX_REVISION_BYTES, MESSAGE_BYTES, Batch, Interest
 from coord.node.runtime.key_watches.hub import (
     MAX_WATCHERS,
@@ -392,7 +393,7 @@ class WatchStream(EtcdStream):
             self._retry.cancel()
         self._remove_some()
         try:
-            await asyncio.wait({self._writer}, timeout=LAST_WRITE_S)  # see `Outgoing.close`
+            await wait_for_futures({self._writer}, timeout=LAST_WRITE_S)  # see `Outgoing.close`
         finally:
             self._writer.cancel()
             del self._writer
