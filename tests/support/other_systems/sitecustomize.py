@@ -82,5 +82,6 @@ def like_windows() -> None:
 
 if system := os.environ.get("SIMULATED_SYSTEM"):
     remove(LINUX_ONLY)
+    os.process_cpu_count = os.cpu_count  # as `os` defines it without `sched_getaffinity`
     hide_proc()
     {"macos": like_macos, "windows": like_windows}[system]()
