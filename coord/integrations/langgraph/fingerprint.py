@@ -13,8 +13,9 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
+from importlib import import_module
 from itertools import islice
-from types import CodeType, FunctionType, MethodType, ModuleType
+from types import CodeType, FunctionType, LazyImportType, MethodType, ModuleType
 from typing import Any, Final, TypedDict
 from weakref import WeakKeyDictionary
 
@@ -136,12 +137,24 @@ def _globals_of(code: CodeType, function: FunctionType) -> Iterator[Any]:
     value: object = None
     for name, is_global in _loads_in(code):
         module = vars(value) if type(value) is ModuleType else {}
-        value = (function.__globals__ if is_global else module).get(name)
+        value = _variable(function.__globals__ if is_global else module, name)
         if type(value) is FunctionType:
             if value is interrupt or not _is_library(value, function):
                 yield value
         elif name.isupper() or type(value) not in (*_SCALARS, *_MUTABLE):
             yield value
+
+
+def _variable(module: dict[str, Any], name: str) -> object:
+    """Return a module's variable. A lazy import is loaded, or the fingerprint would depend on what
+    this process has run so far."""
+    value = module.get(name)
+    with contextlib.suppress(Exception):  # the node raises it again, if it needs the import
+        if type(value) is LazyImportType:
+            return value.resolve()
+        if value is None and (submodule := f"{module.get('__name__')}.{name}") in sys.lazy_modules:
+            return import_module(submodule)
+    return value
 
 
 @lru_cache(maxsize=4_096)  # a handler may build its graph for every run

@@ -1,6 +1,7 @@
 """A deploy changes a graph while it waits at an interrupt."""
 
 import operator
+import sys
 import uuid
 from typing import Annotated, TypedDict
 
@@ -220,6 +221,32 @@ def test_the_fingerprint_covers_tools_and_the_settings_of_middleware():
     )
     assert one == same != other
     assert one["interrupts"] == {"check": 1, "tools": 1}
+
+
+@pytest.mark.parametrize(
+    ("statement", "used"),
+    [
+        ("from lazy_shop.prices import LIMIT", "LIMIT"),
+        ("from lazy_shop import prices", "prices.LIMIT"),
+        ("import lazy_shop.prices", "lazy_shop.prices.LIMIT"),
+    ],
+)
+def test_a_lazy_import_counts_before_it_is_loaded(tmp_path, monkeypatch, statement, used):
+    def fingerprint(keyword, limit):
+        folder = tmp_path / f"{keyword}{limit}"
+        (folder / "lazy_shop").mkdir(parents=True)
+        (folder / "lazy_shop/prices.py").write_text(f"LIMIT = {limit}")
+        monkeypatch.syspath_prepend(folder)
+        names = {"__name__": "app"}
+        try:
+            exec(f"{keyword} {statement}\ndef ask(state): return {used}".strip(), names)
+            graph = chain(ask=lambda state, ask=names["ask"]: ask(state))
+            return fingerprint_of(graph, "")
+        finally:
+            sys.modules.pop("lazy_shop.prices", None)
+            sys.modules.pop("lazy_shop", None)
+
+    assert fingerprint("lazy", 50) == fingerprint("", 50) != fingerprint("lazy", 900)
 
 
 async def test_parallel_nodes_in_threads(cluster):
