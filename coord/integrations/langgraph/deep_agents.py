@@ -14,7 +14,7 @@ from pydantic import ConfigDict, TypeAdapter
 
 from agentnode.handler.adapters import moved, open_workspaces
 from coord.integrations.agent_steps import async_context
-from coord.integrations.langgraph.local_shell import guarded
+from coord.integrations.langgraph.local_shell import check_guardable, guarded
 from coord.integrations.langgraph.nodes import key_in_node
 
 _Backend = TypeVar("_Backend")
@@ -42,6 +42,7 @@ def durable_backend(backend: _Backend) -> _Backend:
             "a CompositeBackend may have routes that are not on the workspace: apply"
             " durable_backend to each of its backends that is"
         )
+    check_guardable(backend)
     durable = copy.copy(backend)  # Deep Agents chooses tools and permission checks by the class
     kind: type = type(backend)
     for name in _OPERATIONS:

@@ -19,6 +19,19 @@ from typing import Any
 
 from agentnode import AsyncTaskContext
 from agentnode.handler.adapters import start_command
+from coord.common.advice import command_line
+from coord.integrations.frameworks import FrameworkError
+
+
+def check_guardable(backend: Any) -> None:
+    """Raise FrameworkError for a local shell from before the library had `_execute`."""
+    if _is_from(getattr(backend, "execute", None), "local_shell") and not hasattr(
+        backend, "_execute"
+    ):
+        install = command_line("pip install", "deepagents>=0.7.61")
+        raise FrameworkError(
+            f"durable_backend cannot end the commands of this version of Deep Agents: {install}"
+        )
 
 
 def guarded(ctx: AsyncTaskContext, method: Any, cancelled: Future[None]) -> Any:

@@ -154,3 +154,9 @@ async def test_a_plain_tool_stays_in_a_thread_of_anyio(submit):
     agent = pydantic_ai.Agent(Model(), name="a", tools=[tool], capabilities=[CoordDurability()])
     ((_, _, result),) = await in_task(submit, agent.run, [("work", {})])
     assert "on the loop" in result["output"]
+
+
+def test_a_local_shell_too_old_to_guard_is_refused(tmp_path, monkeypatch):
+    monkeypatch.delattr(LocalShellBackend, "_execute")
+    with pytest.raises(ImportError, match=r"pip install 'deepagents>=0\.7\.61'"):
+        durable_backend(LocalShellBackend(root_dir=tmp_path))
