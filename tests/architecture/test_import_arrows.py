@@ -530,6 +530,8 @@ def forbidden(room: str, imported: str) -> bool:
     target = room_of(imported)
     if target is None or target in {room, *SHARED}:
         return False
+    if imported == "coord":  # it only refuses an older Python
+        return False
     if imported == "coord.common.moved":  # the import paths of earlier releases
         return False
     if imported == "coord.core.base.levels":  # only constants
