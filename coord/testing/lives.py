@@ -71,7 +71,7 @@ def mortal_tasks(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
         task.add_done_callback(lambda _: abandon(work))  # it may never have had a turn
         return task
 
-    loop.set_task_factory(factory)  # type: ignore[arg-type]
+    loop.set_task_factory(factory)
     try:
         yield
     finally:

@@ -344,6 +344,7 @@ def test_an_unguarded_event_loop_ends_as_always() -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork here")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # the case under test
 async def test_a_forked_child_that_returns_from_the_handler_ends_there() -> None:
     registry, client = Registry(), FakeClient()
     children: list[int] = []
@@ -364,6 +365,7 @@ async def test_a_forked_child_that_returns_from_the_handler_ends_there() -> None
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork here")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # the case under test
 async def test_a_forked_child_cannot_use_the_context_and_is_told_so() -> None:
     registry, client = Registry(), FakeClient()
 

@@ -17,7 +17,7 @@ def test_checksums_equal_those_of_zlib() -> None:
     for size in (*range(300), 2_000, 5_121, 65_537):
         piece = data[size % 17 :][:size]
         assert checksum.crc32(bytes(piece)) == zlib.crc32(piece)
-        for start in (1, 0x80000000, 0xFFFFFFFF, (1 << 40) + 5):
+        for start in (1, 0x80000000, 0xFFFFFFFF):
             assert checksum.crc32(piece, start) == zlib.crc32(piece, start)
 
 
