@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import json
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import Any, NoReturn
@@ -42,6 +42,7 @@ from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
 from agentnode.replay.strict.rules.matching import StrictRules
 from agentnode.replay.strict.shared_objects import SharedObjects
+from agentnode.replay.strict.spellings import as_recorded
 from agentnode.replay.strict.state_changes import Snapshot as Snapshot  # noqa: PLC0414
 from agentnode.replay.strict.state_changes import parts_of
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
@@ -109,13 +110,18 @@ def is_strict(ctx: BaseContext) -> bool:
     return ctx._run.rules.is_strict
 
 
-def data_digest(ctx: BaseContext, value: object) -> str:
-    """Return a digest of what a strict run counts as the data of a value."""
+def data_digest(ctx: BaseContext, value: object, recorded: Collection[object] = ()) -> str:
+    """Return a digest of what a strict run counts as the data of a value. If another version of
+    Python has computed one of the `recorded` digests for that data, return that one."""
     assert isinstance(ctx._run.rules, StrictRules)
+    application, values = ctx._run.rules.application, {"value": value}
     try:
-        return Reader(ctx._run.rules.application).read({"value": value}).digest
+        data = Reader(application).read(values)
+        if application.has_respelled and recorded:
+            data = as_recorded(data, values, application, recorded.__contains__)
     except UnusableError as error:
         return str(error)
+    return data.digest
 
 
 def snapshot_of(ctx: BaseContext, value: object, tools: dict[str, object]) -> Snapshot:

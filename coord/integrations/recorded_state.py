@@ -73,6 +73,9 @@ class RecordedState:
             shared[_SUBJECT] = {key: one for one in entries for key in one["calls"]}, {}
         self._entries: dict[str, Any] = shared[_SUBJECT][0]  # the latest one of each call
         self._groups: dict[RecordedState, _Group] = shared[_SUBJECT][1]  # those that are open
+        # The digests of the recorded states. The key of a callback ends with the one before it.
+        self._recorded = {one.get("digest") for one in self._entries.values()}
+        self._recorded.update(key.rpartition(" ")[2] for key in self._entries)
         self._tools: dict[str, object] = {}  # what each call can reach, by its key
         self._arguments: dict[str, object] = {}  # of the calls in progress
         self._replaced: dict[int, object] = {}  # the stored objects of which the state has copies
@@ -99,7 +102,7 @@ class RecordedState:
         if any(map(steps.owns, self._seen)):
             now = None if self in self._groups or self._unseen else self._digest()
             if (recorded := await steps.value("state", now)) and now:
-                await self._expect(recorded == now)
+                await self._expect(recorded == now or recorded == self._digest(recorded))
 
     async def step(
         self,
@@ -279,8 +282,8 @@ class RecordedState:
     def _snapshot(self) -> adapters.Snapshot:
         return adapters.snapshot_of(self._ctx, self._state, self._tools)
 
-    def _digest(self) -> str:
-        return adapters.data_digest(self._ctx, self._state)
+    def _digest(self, *expected: str) -> str:
+        return adapters.data_digest(self._ctx, self._state, expected or self._recorded)
 
 
 def _interrupted() -> RuntimeError:

@@ -8,6 +8,7 @@ import base64
 import dataclasses
 import functools
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from datetime import date, time
 from typing import Any, Final
@@ -20,6 +21,7 @@ Fields = Callable[[Any], dict[str, Any]]
 """Selects the fields of a model or data class that the hash covers."""
 
 _GENERATED: Final = (str, bytes, int, float, UUID, date, time)
+_MAPPED_ADDRESS: Final = re.compile(r"(?<=::ffff:)(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})")
 
 
 class GeneratedFieldError(Exception):
@@ -79,6 +81,16 @@ def generated_fields(values: object) -> list[tuple[Any, str]]:
 
     json.dumps(values, sort_keys=True, default=functools.partial(_plain, fields))
     return found
+
+
+def in_hexadecimal(text: str) -> str:
+    """Write the IPv4-mapped addresses in a text as Python 3.11 did."""
+
+    def groups(found: re.Match[str]) -> str:
+        octets = [int(one) for one in found.groups()]
+        return f"{octets[0] << 8 | octets[1]:x}:{octets[2] << 8 | octets[3]:x}"
+
+    return _MAPPED_ADDRESS.sub(groups, text)
 
 
 def _is_generated(model: object, name: str, value: object) -> bool:

@@ -26,6 +26,7 @@ from agentnode.replay.journal.argument_hashes import (
     all_fields,
     generated_fields,
     given_fields,
+    in_hexadecimal,
     unless_generated,
     without_defaults,
 )
@@ -71,8 +72,8 @@ class Call(NamedTuple):
     kwargs: Mapping[str, Any] = _NO_KEYWORDS
     internal: bool = False  # made by the SDK, so it does not appear in traces
     in_thread: bool = False  # it was written as `ctx.step(asyncio.to_thread, function, ...)`
-    former: str = ""  # the identity with generated fields, under which release 0.4.0 recorded it
-    generated: Sequence[tuple[Any, str]] = ()  # those fields, each with its model
+    former: str = ""  # under which release 0.4.0 or an earlier version of Python recorded it
+    generated: Sequence[tuple[Any, str]] = ()  # the fields that 0.4.0 hashed, each with its model
     target: str = ""  # see `arguments.target_mark`; of an atomic step with a key, its plain data
     perform: Callable[[Call], Any] | None = None  # of an atomic step: see `handler.atomic`
     duration_ms: int | None = None  # of the handler's own sleep
@@ -171,10 +172,10 @@ def step_of(
     else:
         context = [{"keywords": kwargs, "inside": scope}] if kwargs or scope else []
         try:
-            name, identity = _identity(function, args, context, unless_generated)
+            name, identity, former = _identity(function, args, context, unless_generated)
         except GeneratedFieldError:
-            name, identity = _identity(function, args, context, given_fields)
-            former = _identity(function, args, context, without_defaults)[1]
+            name, identity, former = _identity(function, args, context, given_fields)
+            former = former or _identity(function, args, context, without_defaults)[1]
             generated = generated_fields([args, kwargs])
     returns, named = return_type(function, name), key is not None
     return Call(
@@ -273,8 +274,9 @@ def check_key(key: str) -> str:
 
 def _identity(
     function: Callable[..., Any], args: Sequence[Any], context: list[Any], fields: Fields
-) -> tuple[str, str]:
-    """Return the function's name, and the same with a hash of the arguments."""
+) -> tuple[str, str, str]:
+    """Return the function's name, and the same with a hash of the arguments. The third value is
+    what Python 3.11 gave instead, or ""."""
     parts = [args]
     while isinstance(function, functools.partial):
         parts += [function.args, function.keywords]  # type: ignore[list-item]
@@ -290,4 +292,7 @@ def _identity(
         raise PermanentError(
             f"the arguments of {name!r} cannot identify the call ({problem}): {remedy}"
         ) from None
-    return name, f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    former = ""
+    if "::ffff:" in text:
+        former = f"{name}:{hashlib.sha256(in_hexadecimal(text).encode()).hexdigest()[:16]}"
+    return name, f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}", former

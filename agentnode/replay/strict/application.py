@@ -41,6 +41,7 @@ class Application:
         self.package = str(getattr(handler, "__module__", "")).partition(".")[0]
         self.lists = RecentLists()
         self.stored: dict[int, object] = {}  # the outside objects that tools have stored, by ID
+        self.has_respelled = False  # it has read a value that `spellings` may have to look up
         self._classes: dict[type, bool] = {}
 
     def is_defined_by_run(self, kind: type) -> bool:

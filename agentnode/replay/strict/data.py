@@ -2,7 +2,7 @@
 the attributes of its bound object. Only a digest is stored.
 
 Runs in flight depend on these digests, so they must never change, and must be the same in every
-process and version of Python."""
+process and version of Python. For the values that were not, see `spellings`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from datetime import datetime
 from enum import Enum
 from fractions import Fraction
 from functools import lru_cache, partial
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, IPv6Interface, IPv6Network
 from json.encoder import encode_basestring_ascii
 from operator import itemgetter
 from types import (
@@ -36,6 +36,7 @@ from types import (
     MethodWrapperType,
     ModuleType,
     SimpleNamespace,
+    UnionType,
 )
 from typing import Any, Final, NamedTuple
 
@@ -64,6 +65,7 @@ _BY_TEXT: Final = (*SCALARS, complex, range, Fraction, IPv4Address, IPv6Address,
 _CONTAINERS: Final = (list, dict, set, deque)
 _BUILT_IN: Final = (*_CONTAINERS, DICTS, tuple, frozenset, str, bytes, int, float)
 _ATOMS: Final = frozenset({str, float, bool, type(None)})  # JSON writes these as they are
+_RESPELLED: Final = frozenset({UnionType, re.PatternError, IPv6Address, IPv6Interface, IPv6Network})
 _BUILT_IN_METHODS: Final = (BuiltinMethodType, MethodWrapperType)
 _CACHED_FUNCTION: Final = type(lru_cache(len))
 FUNCTIONS: Final = (FunctionType, MethodType, partial, _CACHED_FUNCTION, *_BUILT_IN_METHODS)
@@ -337,6 +339,8 @@ class Reader:
         elif isinstance(value, SECRETS) or (kind is Fence and value.task_id):
             return None
         else:
+            if kind in _RESPELLED or value is re.PatternError:
+                self._application.has_respelled = True
             self._seen[id(value)] = value, "cycle"
             self._seen[id(value)] = value, (found := self._of_object(value))
         self._has_gap |= found is None

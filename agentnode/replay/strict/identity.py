@@ -38,7 +38,9 @@ from agentnode.replay.strict.data import (
     within,
 )
 from agentnode.replay.strict.lists import RecentLists
-from agentnode.replay.strict.records import SLEEP
+from agentnode.replay.strict.nodes import CurrentNode
+from agentnode.replay.strict.records import SLEEP, Past
+from agentnode.replay.strict.spellings import as_recorded
 
 _ADAPTERS: Final = "coord.integrations."
 _MAX_NAME_CHARS: Final = 100  # a board's call adds its key, and the whole is never shortened
@@ -52,7 +54,9 @@ class Identities:
         self, application: Application, history: History, reject: Callable[[str], NoReturn]
     ) -> None:
         self.application = application
-        self.resumable = set[str]()  # steps whose framework stores the values that it generates
+        self.past: Past | None = None  # in a replay
+        # The steps whose framework stores the values that it generates, by scope.
+        self.resumable: dict[str, CurrentNode] = {}
         self._history, self._reject = history, reject
         factories.prepare(application)
 
@@ -83,10 +87,10 @@ class Identities:
         if key is not None and not is_own and takes_key(call):
             self._reject(key_parameter(call))
         if is_own and name.startswith(CHILD) and type(args[0]) is dict:
-            data = self._data(call._replace(args=(), kwargs=args[0]), is_complete=True)
+            data = self._data(call._replace(args=(), kwargs=args[0]), inside, is_complete=True)
         else:
-            data = self._data(call, is_complete=is_own)
-        return Call(Kind.STEP, _identity(name, data, inside), False, *fields, data=data)
+            data = self._data(call, inside, is_complete=is_own)
+        return Call(Kind.STEP, _identity(name, data.digest, inside), False, *fields, data=data)
 
     def other(self, call: Call) -> Call:
         """Return the final form of an effect or a wait."""
@@ -95,7 +99,7 @@ class Identities:
                 function, *args = call.args
                 returns = require_schema(return_type(function, call.identity), call.identity)
                 call = call._replace(function=function, args=args, returns=returns, in_thread=True)
-            return call._replace(data=self._data(call, {FUNCTION: name_of(call.function)}))
+            return call._replace(data=self._data(call, "", {FUNCTION: name_of(call.function)}))
         if call.duration_ms is not None:
             data = self._reader().read({"duration_ms": call.duration_ms})
             return _named_after(call, call.identity if call.named else SLEEP, data)
@@ -104,7 +108,12 @@ class Identities:
         return call
 
     def _data(
-        self, call: Call, more: Mapping[str, Any] = _NO_KEYWORDS, *, is_complete: bool = False
+        self,
+        call: Call,
+        inside: str,
+        more: Mapping[str, Any] = _NO_KEYWORDS,
+        *,
+        is_complete: bool = False,
     ) -> Data:
         filled = filled_by(inner_function(call.function))
         if filled is not None and not self.application.is_outside(filled):
@@ -116,11 +125,27 @@ class Identities:
         reader = self._reader(is_complete=is_complete)
         try:
             values = reader.values_of(call.function, call.args, call.kwargs)
-            return reader.read({**more, **values} if more else values)
+            data = reader.read(values := {**more, **values} if more else values)
+            if self.application.has_respelled and self.past is not None:
+                data = as_recorded(data, values, self.application, self._lookup(call, inside))
         except OpaqueError as error:
             raise PermanentError(f"a {error} is not plain data") from None
         except UnusableError as error:
             self._reject(f"the data of {call} includes {error}")
+        return data
+
+    def _lookup(self, call: Call, inside: str) -> Callable[[str], bool]:
+        """Return a test of whether the journal has such a call with a digest of its data. An effect
+        with a new key is compared with all effects, since one may have an unknown outcome."""
+        assert self.past is not None
+        if call.kind is Kind.EFFECT:
+            own = self.past.effects.get(call.identity)
+            effects = [own] if own else self.past.effects.values()
+            return {hints.state for _, hints in effects}.__contains__
+        if (find := self.resumable.get(inside)) is not None and (node := find()) is not None:
+            inside = node.mark
+        recorded = self._history.identities
+        return lambda digest: shortened(_identity(call.identity, digest, inside)) in recorded
 
     def _reader(self, *, is_complete: bool = False) -> Reader:
         return Reader(self.application, self._check_generated, is_complete=is_complete)
@@ -153,13 +178,13 @@ class Identities:
 
 
 def _named_after(call: Call, name: str, data: Data) -> Call:
-    return call._replace(identity=_identity(name, data, ""), named=False, data=data)
+    return call._replace(identity=_identity(name, data.digest, ""), named=False, data=data)
 
 
-def _identity(name: str, data: Data, inside: str) -> str:
+def _identity(name: str, data: str, inside: str) -> str:
     if len(name) > _MAX_NAME_CHARS:
         name = name[: _MAX_NAME_CHARS - 12] + digest(name, 12)
-    return f"{name}:{within(inside, data.digest) if inside else data.digest}"
+    return f"{name}:{within(inside, data) if inside else data}"
 
 
 def code_of(call: Call) -> object:

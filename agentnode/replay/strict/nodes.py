@@ -25,6 +25,10 @@ class Node(NamedTuple):
     name: str
     execution: Hashable
 
+    @property
+    def mark(self) -> str:
+        return digest(self.name, 16)
+
 
 CurrentNode = Callable[[], Node | None]
 
@@ -46,7 +50,7 @@ class Nodes:
         find = self.finders.get(inside)
         if call.named or find is None or (node := find()) is None:
             return call
-        mark = digest(node.name, 16)
+        mark = node.mark
         step, execution = self._executions.get(mark, (inside, node.execution))
         self._executions[mark] = inside, node.execution
         if (step, execution) != (inside, node.execution):

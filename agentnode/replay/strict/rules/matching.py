@@ -105,7 +105,7 @@ class StrictRules(Rules):
         if claim.handover is not None:
             await pause_loading(entries)
             self.gate.past = Past(entries, self.history, claim.handover, self.source)
-            self._counts = Counts(self.history)
+            self._identities.past, self._counts = self.gate.past, Counts(self.history)
             self.checks.has_calls = any(self.gate.past.records.values())
             if self.checks.has_calls:
                 self.gate.iterables = Iterables(self.application)
@@ -363,7 +363,7 @@ class StrictRules(Rules):
         checkpoint of its own. See `agentnode.replay.strict.nodes`."""
         if (step := current_step()) is not None:
             self._nodes.finders[step.slot.scope] = current_node
-            self._identities.resumable.add(step.slot.scope)
+            self._identities.resumable[step.slot.scope] = current_node
             self.gate.unbound.add(scope_mark(step.slot.scope))
 
     def read_directly(self, key: str) -> None:
