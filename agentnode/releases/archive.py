@@ -100,19 +100,6 @@ class Manifest:
         has_common_task = any(set(self.types) & set(other.types))
         return has_common_task or self.entry.partition(":")[0] == other.entry.partition(":")[0]
 
-    def check_environment(self) -> None:
-        """Raise UnusableError if Python or an imported package has changed incompatibly. A pinned
-        release is always tried."""
-        if self.is_pinned:
-            return
-        if self.python != python_version():
-            raise UnusableError(f"it ran on Python {self.python}, and this is {python_version()}")
-        for package, recorded in self.packages.items():
-            if not (installed := _installed(package)):
-                raise UnusableError(f"it needs {package} {recorded}, which is missing")
-            if not _is_compatible(recorded, installed):
-                raise UnusableError(f"it ran with {package} {recorded}, and this is {installed}")
-
     def changed_libraries(self) -> list[str]:
         """Describe the versions of Python and of imported packages that differ in this process."""
         versions = [("Python", self.python, python_version())]
@@ -239,11 +226,3 @@ def _installed(package: str) -> str:
         return metadata.version(package)
     except metadata.PackageNotFoundError:
         return ""
-
-
-def _is_compatible(recorded: str, installed: str) -> bool:
-    """Follow semantic versioning: 1.4 may become 1.5, and 0.4.1 may become 0.4.2."""
-    old, new = (
-        [int(one) for one in re.findall(r"\d+", text)[:2]] for text in (recorded, installed)
-    )
-    return old == new or (old[:1] == new[:1] != [0] and old < new)

@@ -63,7 +63,6 @@ class Fallbacks:
             manifest = archive.manifest
             if manifest.is_pinned:
                 return self._judge_pinned(archive, is_verified=bool(keys))._replace(pinned=manifest)
-            manifest.check_environment()
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
         if manifest.digest == self._own_digest(tuple(manifest.modules)):

@@ -222,7 +222,6 @@ class ReleaseRunner:
         archive = await self._store.load(release)
         if not archive.manifest.is_related(self._own.archive.manifest):
             raise UnusableError(f"it belongs to another application, {archive.manifest.entry}")
-        archive.manifest.check_environment()
         self._store.offer_types_of(archive.manifest)
         return archive
 

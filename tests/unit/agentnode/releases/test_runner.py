@@ -326,20 +326,20 @@ async def test_a_retired_release_parks_its_runs_for_an_operator_to_resolve(site)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("release", "reason"),
-    [
-        ({"python": "3.9"}, "it ran on Python 3.9"),
-        ({"packages": {"pydantic": "1.10.2"}}, "it ran with pydantic 1.10.2, and this is 2."),
-        ({"packages": {"no-such-package": "1.0"}}, "no-such-package 1.0, which is missing"),
-        ({"keys": ["another key"]}, "no key in COORD_RELEASE_KEY has signed it"),
-    ],
-)
-async def test_a_release_that_must_not_start_parks_its_runs_after_one_try(site, release, reason):
+@pytest.mark.parametrize("release", [{"python": "3.11"}, {"packages": {"pydantic": "1.10.2"}}])
+async def test_a_release_starts_with_another_python_or_library(site, release):
     await site.deploy(shop("brief"), **release)
+    task = await site.start()
+    await site.deploy(shop("warm"))
+    assert await site.go(task) == "sent brief"
+
+
+@pytest.mark.slow
+async def test_a_release_that_must_not_start_parks_its_runs_after_one_try(site):
+    await site.deploy(shop("brief"), keys=["another key"])
     tasks = [await site.start() for _ in range(3)]
     await site.deploy(shop("warm"))
-    assert reason in await site.go(*tasks, seconds=90)
+    assert "no key in COORD_RELEASE_KEY has signed it" in await site.go(*tasks, seconds=90)
     assert (len(site.keeper.processes), ledger) == (1, ["brief"] * 3)
 
 

@@ -135,19 +135,6 @@ def test_what_cannot_be_kept_is_refused_with_the_remedy(release_in, tmp_path, mo
     assert "COORD_RELEASE_KEY" not in os.environ
 
 
-@pytest.mark.parametrize(
-    ("recorded", "installed", "expected"),
-    [
-        *[("1.4.2", one, True) for one in ("1.4.0", "1.10.0", "1.5rc1")],
-        *[("1.4.2", one, False) for one in ("1.3.9", "2.0.0", "0.9")],
-        ("0.4.1", "0.4.7", True),
-        ("0.4.1", "0.5.0", False),
-    ],
-)
-def test_compatible_versions(recorded, installed, expected):
-    assert archive._is_compatible(recorded, installed) is expected
-
-
 PROJECT = {
     "config/agents.yaml": "",
     "bin/pay.sh": "",
