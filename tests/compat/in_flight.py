@@ -1,11 +1,12 @@
 """Records the data of a release: a data directory and backups with work of every kind in flight.
 
-    python -m tests.compat.in_flight COMMIT
+    python -m tests.compat.in_flight COMMIT PYTHON
 
-The release runs `record` with its own node, client and worker. The archives in data/ must never be
-recorded again, and their journals need the handlers here to stay as they are. The other
-`in_flight_*` modules add the work that release 0.3.0 could not run. All of them return their facts
-under one set of names, so a new module must not reuse a name."""
+The release runs `record` with its own node, client and worker, on the interpreter PYTHON, which
+must have its libraries. The archives in data/ must never be recorded again, and their journals need
+the handlers here to stay as they are. The modules that `record` imports add the work that release
+0.3.0 could not run. All of them return their facts under one set of names, so a new module must not
+reuse a name. `in_flight_replay.py` and `in_flight_embedded.py` record further archives."""
 
 from __future__ import annotations
 
@@ -18,6 +19,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -255,7 +257,7 @@ async def store_data(client: Client) -> dict[str, Any]:
 async def record(folder: Path) -> None:
     """Write the directories n1, backup and continuous, a SQL database, and facts.json with the
     work's ids. The continuous backup has a nearly empty state, and then all the work as a log."""
-    # Release 0.3.0 runs the rest of this module in a rolling upgrade, and cannot import these.
+    # These modules import this one, and some need extras.
     from tests.compat import (
         in_flight_framework_state,
         in_flight_frameworks,
@@ -264,6 +266,8 @@ async def record(folder: Path) -> None:
         in_flight_level11,
         in_flight_level12,
         in_flight_level13,
+        in_flight_level14,
+        in_flight_releases,
     )
 
     admin = new_token(TokenKind.ACCESS)
@@ -283,13 +287,18 @@ async def record(folder: Path) -> None:
                 facts |= await in_flight_framework_state.start(client)
                 facts |= await in_flight_level12.start(client)
                 facts |= await in_flight_level13.start(client)
-                facts |= await in_flight_level11.start(client)  # last, as it begins a backoff
+                facts |= await in_flight_level14.start(client, lambda: connect(admin.text))
+                facts |= await in_flight_releases.start(client)
+                # These come last, because they begin a backoff and plan a sweep.
+                facts |= await in_flight_level11.start(client)
+                await in_flight_level14.purge_campaign(client)
         async with connect(admin.text) as client:  # a session without the worker's offer
             while not (await client.cluster.node_status(nodes.endpoints[0])).snapshot_index:
                 await client.kv.put("filler", b"")
             facts |= await start_plain_tasks(client) | await store_data(client)
             facts |= await in_flight_level10.start_plain_tasks(client)
             facts |= await in_flight_level12.start_plain_tasks(client)
+            facts |= await in_flight_level14.start_plain_tasks(client)
             states = {task.state for task in await client.tasks.list()}
             assert states == {one for one in TaskState if one > 0}, states
             idle = {serial_of(facts[name]) for name in ("order", "dead", "parent", "undecided")}
@@ -309,16 +318,32 @@ def install_in(build: Build) -> None:
         shutil.copy(module, there)
 
 
-def main(commit: str) -> None:
+def run_in(commit: str, python: str, folder: Path, module: str, *calls: str) -> tuple[str, Path]:
+    """Let a release run coroutine functions of a module, each in a new process. Return its version,
+    and the directory that they were given."""
+    build, out = replace(extract(commit, folder), python=python), folder / "out"
+    install_in(build)
+    for call in calls:
+        script = (
+            f"import agentnode, coord, pathlib; from tests.compat.{module} import *\n"
+            f"assert all(one.__file__.startswith({str(folder)!r}) for one in (agentnode, coord))\n"
+            f"asyncio.run({call}(pathlib.Path({str(out)!r})))"
+        )
+        build.run("-c", script, timeout_s=600)
+    return build.version, out
+
+
+def archive(folder: Path, name: str, *members: str) -> None:
+    with tarfile.open(DATA / f"{name}.tar.xz", "x:xz") as file:
+        for member in members:
+            file.add(folder / member, member)
+
+
+def main(commit: str, python: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
-        build, out = extract(commit, Path(temporary)), Path(temporary, "out")
-        install_in(build)
-        script = f"from tests.compat.in_flight import *; asyncio.run(record(Path('{out}')))"
-        build.run("-c", script, timeout_s=300)
-        with tarfile.open(DATA / f"{build.version}.tar.xz", "x:xz") as archive:
-            for name in ("n1", "backup", "continuous", "shop.db", "facts.json"):
-                archive.add(out / name, name)
+        version, out = run_in(commit, python, Path(temporary), "in_flight", "record")
+        archive(out, version, "n1", "backup", "continuous", "shop.db", "facts.json")
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

@@ -16,10 +16,10 @@ from coord.storage.backup.locations import open_backup
 from tests.compat.in_flight import continuous_backup, serving, until
 from tests.compat.test_released_data import Clocks, check_stored_data, unpack, upgraded
 from tests.support.backups import verified
-from tests.support.old_build import NEW, RELEASES, Build
+from tests.support.old_build import LAST_RELEASE, NEW, Build
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.parametrize("release", ["0.8.0"])
+RELEASES = ("0.8.0", "0.9.0")
 
 
 def rebuild(build: Build, folder: Path) -> Path:
@@ -43,6 +43,7 @@ async def until_stored(client: Client, wall_ns: int) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES)
 async def test_the_log_restores_the_state_and_the_history(tmp_path: Path, release: str) -> None:
     facts = unpack(release, tmp_path)
     assert verified(rebuild(NEW, tmp_path)).digest == facts["digest"]
@@ -52,10 +53,11 @@ async def test_the_log_restores_the_state_and_the_history(tmp_path: Path, releas
 
 
 @pytest.mark.parametrize(
-    "ending",
+    ("release", "ending"),
     [
-        pytest.param("raise", marks=pytest.mark.slow),
-        pytest.param("rollback", marks=pytest.mark.long),
+        *(pytest.param(one, "raise", marks=pytest.mark.long) for one in RELEASES[:-1]),
+        pytest.param(LAST_RELEASE, "raise", marks=pytest.mark.slow),
+        pytest.param(LAST_RELEASE, "rollback", marks=pytest.mark.long),
     ],
 )
 async def test_the_backup_continues_without_a_gap(
@@ -74,20 +76,21 @@ async def test_the_backup_continues_without_a_gap(
         await until_stored(client, hardware.wall_ns())
     ((period,),) = list_backups(tmp_path / "continuous").periods.values()
     assert len(period.backups) == 1
-    build = NEW if ending == "raise" else request.getfixturevalue("releases")[RELEASES[release]]
+    build = NEW if ending == "raise" else request.getfixturevalue("old")
     with open_stopped(tmp_path / "n1") as node:
         assert verified(rebuild(build, tmp_path)).digest == node.machine.digest()
-    if ending == "raise":  # the release must not stop at its own files without saying so
-        old = request.getfixturevalue("releases")[RELEASES[release]]
+    if (release, ending) == (LAST_RELEASE, "raise"):
+        # The release must not stop at its own files without saying so.
+        old = request.getfixturevalue("old")
         with pytest.raises(AssertionError, match="newer rules"):
             rebuild(old, tmp_path)
 
 
 @pytest.mark.slow
 async def test_the_release_restores_our_backups_and_its_own_are_pruned(
-    releases: dict[str, Build], tmp_path: Path, release: str
+    old: Build, tmp_path: Path
 ) -> None:
-    facts, place = unpack(release, tmp_path), tmp_path / "continuous"
+    facts, place = unpack(LAST_RELEASE, tmp_path), tmp_path / "continuous"
     recorded = set(place.iterdir())
     settings = continuous_backup(tmp_path) | {"backup_interval_ms": 1_000, "backup_keep": 1}
     hardware = Clocks(facts["wall_ns"]).hardware
@@ -98,7 +101,7 @@ async def test_the_release_restores_our_backups_and_its_own_are_pruned(
         revision = await client.kv.put("upgraded", b"")
         await until_stored(client, hardware.wall_ns())
         await eventually(lambda: recorded.isdisjoint(place.iterdir()))
-    with open_backup(rebuild(releases[RELEASES[release]], tmp_path)) as backup:
+    with open_backup(rebuild(old, tmp_path)) as backup:
         assert backup.manifest.revision >= revision
     below_level = set(place.iterdir())
     async with (

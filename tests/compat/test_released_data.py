@@ -32,13 +32,13 @@ from coord.node.recovery.seed import Target
 from coord.node.recovery.stopped import open_stopped
 from tests.compat import in_flight, log_tool, rollback
 from tests.compat.in_flight import IN_A_BLOB, ON_DISK, serving, translate, until, working
-from tests.support.old_build import OLD_COMMITS, RELEASES, ROOT
+from tests.support.old_build import LAST_RELEASE, OLD_COMMITS, RELEASES, ROOT
 from tests.support.secure_nodes import CLUSTER
 from tests.support.waiting import eventually
 
 Facts = dict[str, Any]
 
-RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
+RECORDED = ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0")
 OLDEST_AND_NEWEST = [
     RECORDED[0],
     *(pytest.param(one, marks=pytest.mark.long) for one in RECORDED[1:-1]),
@@ -46,9 +46,9 @@ OLDEST_AND_NEWEST = [
 ]
 
 
-def unpack(release: str, folder: Path) -> Facts:
+def unpack(release: str, folder: Path, part: str = "") -> Facts:
     """Extract a recording. Return its facts, with the release's feature level."""
-    with tarfile.open(in_flight.DATA / f"{release}.tar.xz") as archive:
+    with tarfile.open(in_flight.DATA / f"{release}{part and '-'}{part}.tar.xz") as archive:
         archive.extractall(folder, filter="data")
     in_flight.paid.clear()
     in_flight.outage.clear()
@@ -61,20 +61,18 @@ def facts(release: str, tmp_path: Path) -> Facts:
     return unpack(release, tmp_path)
 
 
-def upgrades_from(*releases: str) -> pytest.MarkDecorator:
-    """Run a test on the directory and on the backup of each release, at its level and at the
-    highest. CI takes two cases each of the first and the latest recorded release, and rolls back
-    to these with the work that they introduced. Of a release in between, it takes only the
-    directory, with the work that was new in it."""
-    ways = [*product(("directory", "backup"), (False, True), [False]), ("directory", False, True)]
-    in_ci = {
-        (release, *way)
-        for release in (RECORDED[0], RECORDED[-1])
-        for way in (("directory", False, release == releases[0]), ("backup", True, False))
-    }
-    if releases[0] in RECORDED[1:-1]:
-        in_ci.add((releases[0], "directory", False, False))
-    cases = [(release, *way) for release in releases for way in ways]
+def upgrades_from(first: str) -> pytest.MarkDecorator:
+    """Run a test on the directory and on the backup of each release from `first` on, at its level
+    and at the highest. With the last release, also roll back to it.
+
+    CI takes two cases each of the oldest and the last release, and rolls back with the work that
+    the last one introduced. Of a release in between, it takes only the directory, with the work
+    that was new in it."""
+    releases = RECORDED[RECORDED.index(first) :]
+    cases = [*product(releases, ("directory", "backup"), (False, True), [False])]
+    cases.append((LAST_RELEASE, "directory", False, True))
+    in_ci = {(one, "backup", True, False) for one in (RECORDED[0], LAST_RELEASE)}
+    in_ci |= {(one, "directory", False, first == LAST_RELEASE) for one in (first, LAST_RELEASE)}
     return pytest.mark.parametrize(
         ("release", "source", "raise_level", "rolls_back"),
         [
@@ -131,9 +129,9 @@ async def upgraded(
         check_state(state)
 
 
-async def check_rollback(request: pytest.FixtureRequest, release: str, folder: Path) -> None:
-    """Check that the release reads the state and the history that this build has left."""
-    old = request.getfixturevalue("releases")[RELEASES[release]]
+async def check_rollback(request: pytest.FixtureRequest, folder: Path) -> None:
+    """Check that the last release reads the state and the history that this build has left."""
+    old = request.getfixturevalue("old")
     copy = shutil.copytree(folder, folder / "rolled-back")
     # The checkout comes last on the path, so that it supplies only what the release lacks.
     script = (
@@ -234,7 +232,7 @@ async def finish_handlers(client: Client, facts: Facts) -> None:
     assert (await client.mailboxes.request("cart/bob", "jam")).json() == ["tea", "milk", "jam"]
 
 
-@upgrades_from(*RECORDED)
+@upgrades_from(RECORDED[0])
 async def test_the_work_of_the_release_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,
@@ -269,7 +267,7 @@ async def test_the_work_of_the_release_finishes(
             await finish_handlers(client, facts)
         assert in_flight.paid == []
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)
 
 
 @pytest.mark.slow

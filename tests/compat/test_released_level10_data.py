@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter
 from functools import partial
 from pathlib import Path
@@ -35,8 +34,7 @@ async def finish_replays(client: Client, facts: Facts) -> None:
     drawn = await resumed(client, facts["draw"])
     assert [one.json() for one in (await client.topics.read("mailbox/drawn")).messages] == [drawn]
     assert await resumed(client, facts["file_ticket"]) == [True, "ff00", ["note"]]
-    if sys.version == facts["python"]:  # the release has recorded a digest of the bytecode
-        assert await resumed(client, facts["ship"]) == "shipped"
+    assert await resumed(client, facts["ship"]) == "shipped"
     await client.tasks.signal(facts["reserve"], "continue")
     await until(partial(is_parked, client, facts["reserve"]))
     assert await resumed(client, facts["count"]) == 3
@@ -123,7 +121,7 @@ async def finish_readers_of_deleted_results(client: Client) -> None:
             assert "deleted with its queue" in ended.error
 
 
-@upgrades_from("0.5.0", "0.6.0", "0.7.0", "0.8.0")
+@upgrades_from("0.5.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,
@@ -154,4 +152,4 @@ async def test_the_work_finishes(
         await finish_readers_of_deleted_results(client)
         assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from agentnode.releases.archive import python_version
 from coord.client import Client, TaskState
 from coord.client.holdings.handles import Handle, LostError
 from coord.client.holdings.listing import path_holders
@@ -103,13 +102,8 @@ async def finish_handle(client: Client, facts: Facts, source: str) -> None:
 
 async def finish_on_kept_release(client: Client, facts: Facts) -> None:
     async with app.deployed(client, "second") as ledger:
-        await client.tasks.signal(facts["on_release"], "continue")
-        if facts["python"].startswith(f"{python_version()}."):
-            assert await result_of(client, facts["on_release"]) == ["first draft", "first reply"]
-            assert ledger.read_text() == "first reply\n"
-        else:  # a release runs only on its own version of Python
-            await until(partial(is_parked, client, facts["on_release"]))
-            assert not ledger.exists()
+        assert await resumed(client, facts["on_release"]) == ["first draft", "first reply"]
+        assert ledger.read_text() == "first reply\n"
 
 
 def check_nothing_ran_twice() -> None:
@@ -118,7 +112,7 @@ def check_nothing_ran_twice() -> None:
     assert sorted(others) == ["invoice", "model", "poll"]
 
 
-@upgrades_from("0.6.0", "0.7.0", "0.8.0")
+@upgrades_from("0.6.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,
@@ -142,4 +136,4 @@ async def test_the_work_finishes(
         await finish_on_kept_release(client, facts)
         check_nothing_ran_twice()
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)

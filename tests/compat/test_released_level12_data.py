@@ -84,7 +84,7 @@ async def finish_pinned_runs(client: Client, facts: Facts) -> None:
         assert ledger.read_text() == "first reply\nsecond reply\nsecond reply\n"
 
 
-@upgrades_from("0.7.0", "0.8.0")
+@upgrades_from("0.7.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,
@@ -103,4 +103,4 @@ async def test_the_work_finishes(
             await finish_paused_run(client, facts)
         await finish_pinned_runs(client, facts)
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)

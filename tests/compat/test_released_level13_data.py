@@ -82,4 +82,4 @@ async def test_the_work_finishes(
             client, partial(clocks.skip, client, app.CLEAN_UP_AFTER_MINUTES)
         )
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)

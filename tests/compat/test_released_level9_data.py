@@ -122,7 +122,7 @@ async def finish_edited_runs(client: Client, connect: Connect, facts: Facts) -> 
     assert paid == ["generous"]
 
 
-@upgrades_from("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
+@upgrades_from("0.4.0")
 async def test_the_work_finishes(
     request: pytest.FixtureRequest,
     tmp_path: Path,
@@ -144,4 +144,4 @@ async def test_the_work_finishes(
         paid.clear()
         await finish_edited_runs(client, connect, facts)
     if rolls_back:
-        await check_rollback(request, release, tmp_path)
+        await check_rollback(request, tmp_path)

@@ -29,7 +29,9 @@ from tests.support.chat import Site
         pytest.param("0.7.0", "directory", False, marks=pytest.mark.long),
         pytest.param("0.7.0", "backup", True, marks=pytest.mark.long),
         pytest.param("0.8.0", "directory", False, marks=pytest.mark.long),
-        ("0.8.0", "backup", True),
+        pytest.param("0.8.0", "backup", True, marks=pytest.mark.long),
+        pytest.param("0.9.0", "directory", False, marks=pytest.mark.long),
+        ("0.9.0", "backup", True),
     ],
 )
 async def test_only_the_approved_tool_and_the_last_model_call_run(
@@ -52,7 +54,9 @@ async def test_only_the_approved_tool_and_the_last_model_call_run(
     ("source", "raise_level"),
     [("directory", False), pytest.param("backup", True, marks=pytest.mark.long)],
 )
-@pytest.mark.parametrize("release", [pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
+@pytest.mark.parametrize(
+    "release", [*(pytest.param(one, marks=pytest.mark.long) for one in ("0.7.0", "0.8.0")), "0.9.0"]
+)
 async def test_the_state_of_tools_and_an_incremental_thread_are_restored(
     tmp_path: Path, release: str, source: str, raise_level: bool
 ) -> None:
@@ -80,7 +84,7 @@ def regenerate(site: Site, text: str, message_id: str):
         "0.4.0",
         *(
             pytest.param(one, marks=pytest.mark.long)
-            for one in ("0.5.0", "0.6.0", "0.7.0", "0.8.0")
+            for one in ("0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0")
         ),
     ],
 )
