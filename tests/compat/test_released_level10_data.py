@@ -113,6 +113,16 @@ async def finish_undeclared_tasks(client: Client, connect: Connect, facts: Facts
         await go.tasks.complete(foreign, b"")
 
 
+async def finish_kept_run(client: Client, task_id: str, release: str) -> None:
+    """The operator's decision applies to one file or its bytecode. Both differ from 0.5.0's."""
+    async with working(client, app.edited):
+        await client.tasks.signal(task_id, "continue")
+        if release == "0.5.0":
+            await until(partial(is_parked, client, task_id))
+            await client.tasks.resolve(task_id, keep=True)
+        assert await result_of(client, task_id) == "brief"
+
+
 async def finish_readers_of_deleted_results(client: Client) -> None:
     async with working(client, app.payouts):
         for name in ("pay_all", "pay_later"):
@@ -147,8 +157,7 @@ async def test_the_work_finishes(
                 await finish_chat(client)
         await finish_notifications(client, facts)
         await finish_undeclared_tasks(client, connect, facts)
-        async with working(client, app.edited):
-            assert await resumed(client, facts["foreseen"]) == "brief"
+        await finish_kept_run(client, facts["foreseen"], release)
         await finish_readers_of_deleted_results(client)
         assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
     if rolls_back:
