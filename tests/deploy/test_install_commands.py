@@ -48,10 +48,7 @@ def test_no_page_or_message_has_a_wrong_command():
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("version", ["22.3", "24.0"])
-def test_the_installation_page_works_with_the_pip_of_python_3_11(version, tmp_path):
-    if sys.version_info >= (3, 12):
-        pytest.skip("these versions of pip belong to Python 3.11")
+def test_the_installation_page_works(tmp_path):
     clone, venv = tmp_path / "clone", tmp_path / "venv"
     for name in ("coord", "agentnode", "chaos"):
         shutil.copytree(ROOT / name, clone / name, ignore=shutil.ignore_patterns("*.pyc"))
@@ -61,12 +58,12 @@ def test_the_installation_page_works_with_the_pip_of_python_3_11(version, tmp_pa
     for step in ("init", "add .", "commit --no-gpg-sign -m release", "tag --no-sign TAG"):
         output_of(*git, *step.split())
     uv = (sys.executable, "-m", "uv")
-    output_of(*uv, "venv", "--python", sys.executable, venv)
+    output_of(sys.executable, "-m", "venv", venv)
     # uv installs the common dependencies much faster. pip still resolves them.
-    output_of(*uv, "pip", "install", "--python", venv, f"pip=={version}", *PROJECT["dependencies"])
+    output_of(*uv, "pip", "install", "--python", venv, *PROJECT["dependencies"])
 
     page = (ROOT / "docs/operations/install.md").read_text(encoding="utf-8")
-    page = page.replace("https://HOST/REPOSITORY.git", f"file://localhost{clone}")
+    page = page.replace("https://HOST/REPOSITORY.git", f"file://{clone}")
     commands = dict.fromkeys(commands_in(page.replace("VERSION", PROJECT["version"])))
     assert len(commands) >= 7
     for command in commands:

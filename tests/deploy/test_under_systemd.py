@@ -56,6 +56,7 @@ def test_the_guide(server: Terminal) -> None:
     start_the_worker_and_the_dashboard(server)
     kill_the_node(server)
     upgrade(server)
+    replace_the_environment(server)
     restore(server)
     for unit in UNITS:
         assert show(server, unit, "NRestarts") == "0"
@@ -100,6 +101,14 @@ def upgrade(server: Terminal) -> None:
     (setting,) = re.findall(r"`(http_listen = .*?)`", PAGE.text)
     server.run(f"apt-get install -qq curl >/dev/null; echo '{setting}' >>/var/lib/coord/coord.toml")
     assert server.run(PAGE.block("/readyz")).endswith("ok\n")
+    assert "precious" in server.run(f"{COORD} kv get kept")
+
+
+def replace_the_environment(server: Terminal) -> None:
+    others = "coord-worker@reports coord-web"
+    server.run(f"systemctl stop {others}\n{PAGE.block('/opt/coord.old')}")
+    assert server.run(PAGE.block("/readyz")).endswith("ok\n")
+    server.run(f"systemctl start {others}")
     assert "precious" in server.run(f"{COORD} kv get kept")
 
 

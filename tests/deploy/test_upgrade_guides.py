@@ -13,7 +13,7 @@ _PROGRAMS = """
 note() { echo "$*"; [[ "$*" != *"$failing"* ]]; }
 docker() { note "${@:2:1} ${@: -1}"; }
 systemctl() { note "$1"; }
-pip() { note pip; }
+pip() { note pip "$2"; }
 cp() { :; }
 sleep() { :; }
 curl() { echo "${@: -1}"; ((++probes % 2 == 0)); }
@@ -41,12 +41,18 @@ def test_compose_replaces_a_node_only_when_the_previous_one_is_ready():
 
 def test_systemd_installs_while_the_node_is_stopped_and_waits_for_it():
     probes = ["127.0.0.1:7600/readyz"] * 2
-    assert commands_of("systemd") == ["stop", "pip", "daemon-reload", "start", *probes]
+    install = ["pip --dry-run", "stop", "pip --upgrade"]
+    assert commands_of("systemd") == [*install, "daemon-reload", "start", *probes]
 
 
 @pytest.mark.parametrize(
     ("section", "failing"),
-    [("Docker Compose", "build init"), ("Docker Compose", "up n2"), ("systemd", "pip")],
+    [
+        ("Docker Compose", "build init"),
+        ("Docker Compose", "up n2"),
+        ("systemd", "pip --dry-run"),
+        ("systemd", "pip --upgrade"),
+    ],
 )
 def test_nothing_runs_after_a_failure(section, failing):
     assert commands_of(section, failing)[-1] == failing

@@ -51,15 +51,18 @@ build() {{
 }}
 extend() {{ printf 'FROM %s\\n%b\\n' "$2" "$3" >Layer; build $1 --file Layer "${{4:-empty}}"; }}
 mkdir empty
-tar -cC base . | podman import --quiet -c 'ENV PATH={PATH}' - {BASE_IMAGE}
+load() {{ tar -cC $1 . | podman import --quiet -c 'ENV PATH={PATH}' - $2; }}
+load base {BASE_IMAGE}
+load release-base localhost/release-base
 extend pause:1 {BASE_IMAGE} 'ENTRYPOINT ["sleep", "infinity"]'
 build coord:{NEW.version} --file clone/deploy/Containerfile clone
-build coord:{LAST_RELEASE} --file release/deploy/Containerfile release
+build coord:{LAST_RELEASE} --build-arg BASE=localhost/release-base \
+  --file release/deploy/Containerfile release
 agent='WORKDIR /app\\nCOPY agent.py writer.py ./'
 extend agent:1 {REGISTRY}/coord:{NEW.version} "$agent" clone/tests/kubernetes
 extend agent:0 {REGISTRY}/coord:{LAST_RELEASE} "$agent" clone/tests/kubernetes
 extend coord:planted {REGISTRY}/coord:{NEW.version} \
-  'COPY coord /opt/coord/lib/python3.13/site-packages/coord' planted
+  'COPY coord /opt/coord/lib/python3.15/site-packages/coord' planted
 podman save --quiet --multi-image-archive "${{images[@]}}" | ctr --namespace k8s.io images import -
 """
 
@@ -121,6 +124,7 @@ def _prepare_files(folder: Path, path: str, old: str, new: str) -> None:
             (folder / "bin" / version).symlink_to(tool("xtables-legacy-multi"))
     extract = f'git archive {RELEASES[LAST_RELEASE]} | tar -xC "$0"'
     output_of("bash", "-o", "pipefail", "-c", extract, folder / "release", cwd=ROOT)
+    unpack(folder / "release-base", folder / "release")
     source = (ROOT / path).read_text()
     assert source.count(old) == 1
     (folder / "planted" / path).write_text(source.replace(old, new))

@@ -1,17 +1,18 @@
 """A Debian system from debootstrap, on which coord can be installed without a network.
 
-It replaces the image's base, and boots as a server. pip and apt find their packages in /srv, so
-the commands of the Containerfile and the manual run unchanged. Downloads are cached in out/debian.
+It replaces the image's base, and boots as a server. Its Python is from conda-forge, because
+Debian's is too old. pip and apt find their packages in /srv, so the commands of the Containerfile
+and the manual run unchanged. Downloads are cached in out/debian.
 """
 
 from __future__ import annotations
 
 import fcntl
 import re
-import sys
 import tempfile
 import tomllib
 from collections.abc import Callable
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
@@ -19,8 +20,8 @@ from tests.support.containers import DEPLOY, ROOT, output_of, tool
 
 CONTAINERFILE = (DEPLOY / "Containerfile").read_text()
 BASE_IMAGE = re.findall(r"ARG BASE=(\S+)", CONTAINERFILE)[0]
-_SUITE, _PYTHON = "trixie", "3.13"
-_INSTALLED = "python3,python3-venv,python-is-python3,ca-certificates,netbase,tzdata,systemd,dbus"
+_SUITE = "trixie"
+_INSTALLED = "ca-certificates,netbase,tzdata,systemd,dbus"
 _OFFERED = re.findall(r"--no-install-recommends ([^\\]+)", CONTAINERFILE)[0].split()
 _OFFERED.append("curl")  # for the guide's upgrade under systemd
 _CACHE = ROOT / "out/debian"
@@ -44,14 +45,19 @@ rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin
 """
 
 
-def unpack(root: Path) -> None:
-    """Write the system's files into a new directory."""
-    assert f"python:{_PYTHON}-" in BASE_IMAGE, "choose the Debian release with the image's Python"
+def unpack(root: Path, source: Path = ROOT) -> None:
+    """Write the system's files into a new directory, with the Python and the wheels that the image
+    of `source` needs. That is the working tree, or the extracted files of a release."""
+    containerfile = (source / "deploy/Containerfile").read_text()
+    (version,) = re.findall(r"ARG BASE=\S+/python:([\d.]+)-", containerfile)
+    wanted = _requirements(source, re.findall(r'"\.\[(.*)\]"', containerfile)[0].split(","))
     system = _cached("system", (_SUITE, _INSTALLED, _OFFERED, _GO_OFFLINE), _bootstrap)
     # The image installs the newest versions, so download them again when the constraints change.
-    versions = _PYTHON, _requirements(), (ROOT / "constraints.txt").read_text()
+    inputs = version, wanted, (source / "constraints.txt").read_text()
+    name = "python" if source == ROOT else "release"
+    python = _cached(name, inputs, partial(_install_python, version, wanted))
     root.mkdir()
-    for archive in system, _cached("wheels", versions, _download_wheels):
+    for archive in system, python:
         output_of("tar", "--numeric-owner", "-xf", archive, "-C", root)
 
 
@@ -65,10 +71,10 @@ def _cached(name: str, inputs: object, fill: Callable[[Path], None]) -> Path:
             for outdated in _CACHE.glob(f"{name}-*"):
                 outdated.unlink()
             with tempfile.TemporaryDirectory() as folder:
-                root, partial = Path(folder, "root"), archive.with_suffix(".partial")
+                root, unfinished = Path(folder, "root"), archive.with_suffix(".partial")
                 fill(root)
-                output_of("tar", "--numeric-owner", "-cf", partial, "-C", root, ".")
-                partial.rename(archive)
+                output_of("tar", "--numeric-owner", "-cf", unfinished, "-C", root, ".")
+                unfinished.rename(archive)
     return archive
 
 
@@ -79,17 +85,21 @@ def _bootstrap(root: Path) -> None:
     output_of(*isolated, "chroot", root, "/bin/sh", "-ec", _GO_OFFLINE, "sh", *_OFFERED)
 
 
-def _requirements() -> list[str]:
-    settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    project, extras = settings["project"], re.findall(r'"\.\[(.*)\]"', CONTAINERFILE)[0].split(",")
+def _requirements(source: Path, extras: list[str]) -> list[str]:
+    settings = tomllib.loads((source / "pyproject.toml").read_text())
+    project = settings["project"]
     optional = [one for extra in extras for one in project["optional-dependencies"][extra]]
     return [*settings["build-system"]["requires"], *project["dependencies"], *optional]
 
 
-def _download_wheels(root: Path) -> None:
-    wheels, venv, wanted = root / "srv/wheels", root.with_name("venv"), _requirements()
-    output_of(sys.executable, "-m", "venv", venv)
-    without_wheel = [one for one in wanted if one.startswith("pysyncobj")]
-    output_of(venv / "bin/pip", "wheel", "--use-pep517", "--wheel-dir", wheels, *without_wheel)
-    options = f"--python-version={_PYTHON}", "--only-binary=:all:", f"--find-links={wheels}"
-    output_of(venv / "bin/pip", "download", *options, "--dest", wheels, *wanted)
+def _install_python(version: str, requirements: list[str], root: Path) -> None:
+    """Python gets a prefix of its own, where its libraries do not shadow those of Debian."""
+    prefix, commands = root / "opt/python", root / "usr/local/bin"
+    create = tool("micromamba"), "create", "--yes", "--always-copy", "--channel=conda-forge"
+    location = f"--prefix={prefix}", "--relocate-prefix=/opt/python"
+    output_of(*create, *location, f"python={version}", "pip")
+    commands.mkdir(parents=True)
+    for name in "python", "python3", f"python{version}":
+        (commands / name).symlink_to(f"/opt/python/bin/{name}")
+    pip = prefix / "bin/python", "-I", "-m", "pip"
+    output_of(*pip, "wheel", "--wheel-dir", root / "srv/wheels", *requirements)
