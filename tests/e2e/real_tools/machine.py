@@ -22,8 +22,7 @@ from tests.support.waiting import eventually
 USER_ID = os.getuid() or 65534
 _KEEPER_IS_READY = "leases are renewed by a separate process"
 _TOOLS = [str(ROOT / ".venv" / one) for one in ("tools/bin", "node/bin", "bin")]
-# uv should prefer the system's Python, because its standard library is compiled to bytecode.
-_PATH = os.pathsep.join([*_TOOLS, os.defpath, f"{sys.base_prefix}/bin", *os.get_exec_path()])
+_PATH = os.pathsep.join([*_TOOLS, f"{sys.base_prefix}/bin", *os.get_exec_path()])
 
 
 def missing_requirement() -> str | None:
@@ -46,11 +45,12 @@ def _drop_privileges() -> list[str]:
     if os.getuid():
         return []
     command = ["setpriv", f"--reuid={USER_ID}", f"--regid={USER_ID}", "--clear-groups"]
-    parents = [*DOWNLOADS.parents, *Path(sys.executable).resolve().parents]
+    python = Path(sys.base_prefix)  # may be a link, as with pyenv
+    parents = [*DOWNLOADS.parents, *python.parents, *python.resolve().parents]
     if all(one.stat().st_mode & stat.S_IXOTH for one in parents):
         return command
-    # The clone is in a private directory, such as root's home. The user keeps the capability to
-    # read it, also in access(2), and still cannot write more than any other user.
+    # The clone or Python is in a private directory, such as root's home. The user can still
+    # read it, also in access(2), but cannot write more than any other user.
     keep = [f"--{kind}-caps=+dac_read_search" for kind in ("inh", "ambient")]
     return [*command, *keep, "--securebits=+no_setuid_fixup"]
 

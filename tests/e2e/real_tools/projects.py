@@ -52,8 +52,8 @@ server.listen(0, "127.0.0.1", () => {
 });
 """
 PLUGGY = Project(
-    archive="pluggy-1.6.0.tar.gz",
-    version="1.6.0",
+    archive="pluggy-1.7.0.tar.gz",
+    version="1.7.0",
     source_file="src/pluggy/_tracing.py",
     use_exec=False,
     install="uv venv; uv pip install pip; .venv/bin/pip install --no-compile -e . pytest",
