@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -36,6 +35,7 @@ from tests.compat import test_released_level10_data as level10
 from tests.compat import test_released_level11_data as level11
 from tests.compat import test_released_level12_data as level12
 from tests.compat import test_released_level13_data as level13
+from tests.compat import test_released_level14_data as level14
 from tests.compat.in_flight import paid, working
 from tests.compat.rolling import Start, raised, roll, roll_back, under_load
 from tests.compat.test_released_continuous_backup import rebuild, until_stored
@@ -53,7 +53,7 @@ from pathlib import Path
 from agentnode.sdk.connections import provided
 from coord.client import Client
 from tests.compat import in_flight, in_flight_level10, in_flight_level11
-from tests.compat import in_flight_level12, in_flight_level13
+from tests.compat import in_flight_level12, in_flight_level13, in_flight_level14
 
 def connect():
     ttl_ms = in_flight.DAY_MS
@@ -64,10 +64,13 @@ async def main(folder):
     async with connect() as client:
         with provided(lambda: client):
             facts = await in_flight_level10.start(client, folder)
+            facts["unknown_outcome"] = run = (await in_flight_level14.settle.submit()).task_id
+            async with in_flight.working(client, in_flight_level14.agent):
+                await in_flight.until(lambda: in_flight_level14.is_parked(client, run))
             for module in in_flight_level12, in_flight_level13, in_flight_level11:
                 facts |= await module.start(client)
     async with connect() as client:
-        for module in in_flight_level10, in_flight_level12:
+        for module in in_flight_level10, in_flight_level12, in_flight_level14:
             facts |= await module.start_plain_tasks(client)
         assert await client.kv.get("scratch/note")
     (folder / "facts.json").write_text(json.dumps(facts))
@@ -81,7 +84,7 @@ def start_work(old: Build, addresses: str, folder: Path) -> Facts:
     old.run("-c", START_WORK, addresses, str(folder), timeout_s=600)
     admin = load_credentials(os.environ["COORD_CREDENTIALS"]).token
     facts = json.loads((folder / "facts.json").read_text())
-    return facts | {"admin": admin, "python": sys.version, "level": old.level}
+    return facts | {"admin": admin, "level": old.level}
 
 
 async def transactions_costs_and_events(client: Client, facts: Facts, folder: Path) -> Halves:
@@ -151,6 +154,13 @@ async def waits_and_paused_graphs(client: Client, facts: Facts) -> Halves:
         await level13.finish_delayed_cleanup(client, cancel)
 
 
+async def causes_and_open_blocks(client: Client, facts: Facts) -> Halves:
+    async with working(client, level14.app.agent):
+        await level14.finish_parked_run(client, facts)
+    yield
+    await level14.finish_open_blocks(client, facts, "directory")
+
+
 class Work(NamedTuple):
     client: Client  # its own, because a worker's offer limits what its session can claim
     halves: Halves
@@ -182,6 +192,7 @@ async def test_the_features_survive_a_rolling_upgrade(
             cleanups_pauses_and_pins,
             locks_workspaces_and_budgets,
             partial(transactions_costs_and_events, folder=tmp_path),
+            causes_and_open_blocks,
         ):
             client = await stack.enter_async_context(Client(addresses, timeout_ms=60_000))
             works.append(Work(client, finish(client, facts), []))
