@@ -21,11 +21,6 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Build:
     return extract(LAST_COMMIT, tmp_path_factory.mktemp("release"))
 
 
-@pytest.fixture(scope="session")
-def releases(old: Build) -> dict[str, Build]:
-    return {LAST_COMMIT: old}
-
-
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Start a cluster of a release, with or without snapshots. Clients are its administrator."""

@@ -28,7 +28,7 @@ _RELEASED = (
 OLD_COMMITS = {commit: level for _, commit, level in _RELEASED}
 RELEASES = {name: commit for name, commit, _ in _RELEASED}
 # The only release whose programs must work with this build. Of the others, only the data must.
-LAST_RELEASE, LAST_COMMIT, LAST_LEVEL = _RELEASED[-1]
+LAST_RELEASE, LAST_COMMIT, _ = _RELEASED[-1]
 SCENARIOS = "tests/scenario/core"
 _PACKAGES = ("coord", "agentnode")
 

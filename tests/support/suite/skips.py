@@ -9,7 +9,6 @@ import pytest
 UNAVOIDABLE = (
     # The test does not apply to this run.
     "full-length test",
-    "this release already stores references",
     "this run uses other seeds",
     # It depends on the user's privileges or on the kernel.
     "root reads everything",
