@@ -175,6 +175,108 @@ async def wait_timeout(ctx: Context) -> str:
     return await rest(ctx)
 
 
+# ---- tasks and frames that only some versions of Python create
+
+
+async def draw(ctx: Context, item: str) -> list[str]:
+    """Only its branch tells its first two calls from those of another item."""
+    drawn = str(await ctx.uuid())
+    return [drawn, await ctx.step(stamp), await ctx.step(pay, f"{item} {drawn}")]
+
+
+async def stamp() -> str:
+    spend("stamp")
+    return uuid.uuid4().hex
+
+
+@cases.add()
+async def fan_after_wait_for(ctx: Context) -> list[Any]:
+    first = await asyncio.wait_for(ctx.step(pay, "tea"), 600)
+    return [first, await asyncio.gather(*[draw(ctx, item) for item in "abc"]), await rest(ctx)]
+
+
+@cases.add()
+async def fan_of_wait_for(ctx: Context) -> list[Any]:
+    found = await asyncio.gather(*[asyncio.wait_for(draw(ctx, item), 600) for item in "abc"])
+    return [found, await rest(ctx)]
+
+
+@cases.add()
+async def wait_for_in_branches(ctx: Context) -> list[Any]:
+    async def branch(item: str) -> list[Any]:
+        first = await asyncio.wait_for(ctx.step(stamp), 600)
+        return [first, await asyncio.wait_for(draw(ctx, item), 600), await ctx.step(stamp)]
+
+    return [await asyncio.gather(*map(branch, "abc")), await rest(ctx)]
+
+
+@cases.add()
+async def wait_for_in_turn(ctx: Context) -> list[Any]:
+    found = [await asyncio.wait_for(draw(ctx, item), 600) for item in "ab"]
+    return [found, await draw(ctx, "c"), await rest(ctx)]
+
+
+async def slow_at_first() -> str:
+    spend("request")
+    ctx = current_context()
+    if ledger.lines().count(f"{ctx.queue} {ctx.type} request") == 1:
+        await asyncio.Event().wait()
+    return "response"
+
+
+@cases.add()
+async def repeat_after_wait_for(ctx: Context) -> list[str]:
+    try:
+        found = f"first {await asyncio.wait_for(ctx.step(slow_at_first), 2)}"
+    except TimeoutError:
+        found = f"second {await ctx.step(slow_at_first)}"
+    return [found, await rest(ctx)]
+
+
+@cases.add()
+async def sleep_after_wait_for(ctx: Context) -> list[Any]:
+    await asyncio.wait_for(ctx.sleep(1), 600)
+    before = await asyncio.wait_for(ctx.now(), 600)
+    await ctx.sleep(1)
+    return [str(before), str(await ctx.now()), await rest(ctx)]
+
+
+@cases.add()
+async def as_completed(ctx: Context) -> list[Any]:
+    found = [await one for one in asyncio.as_completed([draw(ctx, item) for item in "abc"])]
+    return [found, await rest(ctx)]
+
+
+@cases.add()
+async def comprehensions(ctx: Context) -> list[Any]:
+    found = {item: [await ctx.step(stamp) for _ in range(2)] for item in "ab"}
+    keyed = [await ctx.step(lambda item=item: pay(item), key=item) for item in "ab"]
+    return [found, keyed, await rest(ctx)]
+
+
+@cases.add()
+async def limited_fan(ctx: Context) -> list[Any]:
+    permits = asyncio.Semaphore(2)
+
+    async def limited(item: str) -> list[str]:
+        async with permits:
+            return await asyncio.shield(draw(ctx, item))
+
+    return [await asyncio.gather(*map(limited, "abcd")), await rest(ctx)]
+
+
+@cases.add()
+async def failed_group(ctx: Context) -> list[str]:
+    found = []
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(ctx.wait("never"))
+            group.create_task(ctx.step(decline))
+    except* ValueError as errors:
+        found = [await ctx.step(pay, str(one)) for one in errors.exceptions]
+    return [*found, await rest(ctx)]
+
+
 # ---- children, messages and shared state
 
 

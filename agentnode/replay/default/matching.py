@@ -101,6 +101,7 @@ class Matcher:
             int
         )  # slots that no call has taken, by identity
         self._highest: dict[Hashable, int] = defaultdict(int)  # count, by identity
+        self._lowest: dict[Hashable, int] = defaultdict(int)  # count that may still be owed
         if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
             history.slot(found[0])
         self._recorded: list[Slot] = []  # those without a key
@@ -175,7 +176,9 @@ class Matcher:
             if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                 conflict = conflict or self._must_be_replayed(slot)
             elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
-                return self._adopt(slot, request)
+                return self._adopt(
+                    self._earliest(slot, request) if is_recompiled else slot, request
+                )
         if conflict and not self._knowledge.is_per_round(address.identity, address.hints.site):
             raise ReplayError(
                 f"{call} was recorded at another line of the same code, so the handler took a "
@@ -183,6 +186,32 @@ class Matcher:
                 "steps, or give the call a key="
             )
         return self._new(request)
+
+    def _earliest(self, slot: Slot, request: Request) -> Slot:
+        """Return a slot, or an earlier equal one whose branch this run has not started. Python 3.11
+        recorded the calls inside `asyncio.wait_for` under such a branch."""
+        chosen, own = slot.address, request.address.hints
+        who = chosen[:3]
+        while self._lowest[who] < chosen.counts[-1] and not any(
+            not one.taken and self._must_be_replayed(one)
+            for one in self._index.get((who, self._lowest[who]), ())
+        ):
+            self._lowest[who] += 1
+        for count in range(self._lowest[who], chosen.counts[-1]):
+            for one in self._index.get((who, count), ()):
+                hints = one.address.hints
+                if (
+                    not one.taken
+                    and hints.branch != chosen.hints.branch
+                    and hints.state == chosen.hints.state
+                    and self._knowledge.is_recompiled(one)
+                    and not self._is_of_another_branch(hints, own.branch, True)
+                    and self._must_be_replayed(one)
+                    and self._may_be_own(one, request)
+                    and self._may_answer(one, own)
+                ):
+                    return one
+        return slot
 
     def _candidates(self, address: Address) -> Iterator[Slot]:
         """Yield the slots that no call has taken and order may select, the likeliest first."""

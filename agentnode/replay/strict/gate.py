@@ -9,7 +9,7 @@ import itertools
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeGuard
 
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import TaskSuspended
@@ -20,7 +20,7 @@ from agentnode.replay.journal import call as calls
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.journal.store import Written
 from agentnode.replay.strict.branches import Activity, NumberedBranches
-from agentnode.replay.strict.judge import Call, Difference, Judge, Keep, Record
+from agentnode.replay.strict.judge import Call, Difference, Judge, Keep, Record, Standing
 from agentnode.replay.strict.legacy import Iterables
 from agentnode.replay.strict.records import Past, Remark, Stored
 
@@ -274,7 +274,8 @@ class Gate:
             or is_idle
             or (is_settled and self._stays_stuck(judge, record, waiting))
         ):
-            self._resolve(judge, judge.difference(record))
+            if not self._pair_in_order(judge, record, waiting):
+                self._resolve(judge, judge.difference(record))
         elif activity and idle_s >= _PATIENCE_S[activity] * 2 ** self.past.stalls[record.id]:
             self._parking.stalls(record)
 
@@ -307,6 +308,31 @@ class Gate:
         self._run.journal.submit([self.remark(Remark.DEFERRED, ids)], lambda _: None)
         self._progress += 1
         self._release()
+
+    def _pair_in_order(self, judge: Judge, awaited: Record, waiting: list[Visit]) -> bool:
+        """Give the waiting calls that equal a record the earliest free records of such calls, and
+        return whether that has changed anything. A branch has taken its own, but Python 3.11
+        recorded the calls inside `asyncio.wait_for` under a branch that no longer exists."""
+
+        def is_equal(one: Record | None) -> TypeGuard[Stored]:
+            if not (isinstance(one, Stored) and one.standing is Standing.REQUIRED):
+                return False
+            is_same = one.id.rpartition("#")[0] == awaited.id.rpartition("#")[0]
+            return is_same and not one.slot.address.named
+
+        progress = self._progress
+        for visit in filter(judge.holds, waiting):
+            if not is_equal(own := visit.record):
+                continue
+            free = [one for one in judge.unreached() if is_equal(one)]
+            first = min([own, *free], key=lambda one: one.slot.address.counts[-1])
+            if first is not own:
+                own.slot.taken = False
+                judge.exchange(visit, first)
+                _take_slot(visit)
+                self._progress += 1
+        self._release()
+        return self._progress != progress
 
     def _resolve(self, judge: Judge, difference: Difference) -> None:
         record, visit, keep = difference

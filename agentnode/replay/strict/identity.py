@@ -226,7 +226,7 @@ class Counts:
         while own and own[0].taken:
             own.popleft()
         if own:
-            slot = own.popleft()
+            slot = own[0]  # it stays there, because the gate may give it back
         else:
             count = self._next.get(who, 1)
             while recorded and count in recorded and recorded[count].taken:

@@ -197,6 +197,9 @@ class Judge:
         goes_first = call.repeats or (record is not None and record.is_follow_up)
         return all(goes_first and one.standing is Standing.DEFERRED for one in ahead)
 
+    def holds(self, call: Call) -> bool:
+        return call in self._waiting
+
     def release(self) -> list[Call]:
         """Return the waiting calls that may now proceed."""
         head = self.next
@@ -308,6 +311,14 @@ class Judge:
             return False
         self.keep(call, record if keep is Keep.PAIR else None)
         return True
+
+    def exchange(self, call: Call, record: Record) -> None:
+        """Give a waiting call the record of an equal call, and leave its own for a later one."""
+        assert call.record is not None
+        call.record.call = None
+        if not call.record.has_outcome:
+            self._open[call.record] = None
+        self._take(call, record)
 
     def keep(self, call: Call, record: Record | None) -> None:
         """Give a call the record of another call, or let it run without one."""

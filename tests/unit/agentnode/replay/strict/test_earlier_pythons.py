@@ -1,5 +1,5 @@
-"""Calls with a union that Python 3.11 has recorded. There, `Optional[int]` had the same digest as
-the list ["Optional"], and `int | None` the same as None. `tests/compat` has real recordings."""
+"""Strict runs that Python 3.11 has recorded. There, `Optional[int]` had the same digest as the list
+["Optional"], and `int | None` the same as None. `tests/compat` has real recordings."""
 
 import asyncio
 from contextlib import suppress
@@ -78,3 +78,26 @@ async def test_an_unknown_outcome_is_not_repeated_under_another_key(app):
     await app.signal()
     assert "could act twice" in await app.parked()
     assert world.ledger == []
+
+
+async def asks_twice(ctx, in_task, times=2):
+    """On Python 3.11, `wait_for` ran its argument in a task."""
+    first = ctx.step(ask, None)
+    found = [await (asyncio.create_task(first) if in_task else first)]
+    found += [await ctx.step(ask, None) for _ in range(times - 1)]
+    await ctx.wait("go")
+    return found
+
+
+async def test_a_call_gets_the_record_of_a_task_that_no_longer_exists(app):
+    await app.deploy(asks_twice, True)
+    await app.deploy(asks_twice, False)
+    await app.signal()
+    assert await app.result() == world.ledger == ["ask 0", "ask 1"]
+
+
+async def test_the_record_that_it_gives_back_is_still_required(app):
+    await app.deploy(asks_twice, True)
+    await app.deploy(asks_twice, False, 1)
+    await app.signal()
+    assert "step 'ask' of entry 2" in await app.parked()
