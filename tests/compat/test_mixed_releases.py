@@ -1,4 +1,4 @@
-"""Releases of an application with a `src` fold, on workers of this build and the last release."""
+"""Releases of an application with a `src` folder, on workers of this build and of 0.9.0."""
 
 import asyncio
 import json
@@ -66,17 +66,17 @@ class Site:
 
     @asynccontextmanager
     async def deployed(self, build, name, *options, key=KEY, prompt=""):
-        fold = self.base / name
+        folder = self.base / name
         for path, text in FILES.items():
-            (file := fold / path.replace("NAME", name)).parent.mkdir(parents=True, exist_ok=True)
+            (file := folder / path.replace("NAME", name)).parent.mkdir(parents=True, exist_ok=True)
             file.write_text(text.replace("NAME", name).replace("PROMPT", prompt))
             file.chmod(0o755)
         own = {"COORD_ENDPOINTS": ",".join(self.client.endpoints), "COORD_RELEASE_KEY": key}
         env = {**os.environ, **build.variables, **own, "COORD_NAMESPACE": "red"}
-        async with agent(fold, "run", "src/app.py", *options, env=env) as worker:
+        async with agent(folder, "run", "src/app.py", *options, env=env) as worker:
             await eventually(lambda: "worker started" in worker.log, timeout_s=120)
             yield worker
-        shutil.rmtree(fold)
+        shutil.rmtree(folder)
 
     async def start(self):
         task_id = (await self.client.tasks.submit("default", b"", type="reply")).task_id
