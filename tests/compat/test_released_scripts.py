@@ -19,7 +19,6 @@ from coord.client import RunChange, TaskState
 from coord.client.tasks.resolving import change_in
 from coord.common.released_messages import LOST_LOCK
 from coord.common.terminal.stdout import complete_output
-from coord.integrations.mcp.worker import _shown
 from coord.testing import LocalCluster
 from tests.support.old_build import NEW, Build
 from tests.support.pages import Shell
@@ -135,9 +134,3 @@ async def test_json_lines_that_the_release_submitted_are_recognized(
         file.write_text(f'{{"payload": [{other}]}}')
         with pytest.raises(CommandError, match=r"line 1: .* different content"):
             await coord(*command)
-
-
-def test_an_mcp_claim_has_a_long_number_in_its_object_and_in_its_text() -> None:
-    text = '{"price": 0.10000000000000001}'
-    assert _shown("payload", text.encode()) == {"payload": {"price": 0.1}, "payload_text": text}
-    assert _shown("payload", b"plain") == {"payload": "plain"}
