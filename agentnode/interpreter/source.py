@@ -14,11 +14,6 @@ from types import (
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
-def parse(source: str | bytes) -> ast.Module:
-    """Return the syntax tree of a module."""
-    return ast.parse(source)
-
-
 def definition_of(function: FunctionType) -> Definition | None:
     """Return a function's syntax tree, or None if its source is not available."""
     code = function.__code__

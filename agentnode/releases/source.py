@@ -23,7 +23,6 @@ from typing import Final
 from agentnode.base.scripts import members_of
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry, _RegistryHolder
-from agentnode.interpreter.source import parse
 from agentnode.releases.archive import ABOVE
 
 _OWN_PACKAGES: Final = frozenset({"agentnode", "coord"})
@@ -263,7 +262,7 @@ def _walk(top: Path) -> Iterator[Path]:
 
 def _nodes_in(path: Path) -> list[ast.AST]:
     try:
-        return list(ast.walk(parse(path.read_bytes())))
+        return list(ast.walk(ast.parse(path.read_bytes())))
     except SyntaxError, ValueError:
         return []  # the application cannot import it either
 

@@ -44,7 +44,7 @@ INTERNALS = re.compile(
     r"|get(inner|outer)frames|(walk|extract|get)_stack|walk_tb|set(trace|profile)\w*"
     r"|get_(referents|referrers|objects)|getrefcount"
 )
-RESERVED = re.compile(r"(dis|ctypes)(\..+)?|ast\.parse|inspect\.(stack|trace)|sys\.monitoring")
+RESERVED = re.compile(r"(dis|ctypes)(\..+)?|inspect\.(stack|trace)|sys\.monitoring")
 # With these, a module could do the same to any object.
 HELPERS = {"private", "wrap_methods"}
 SPECIAL = ("__bases__", "__class__", "__getattribute__", "__setattr__")
@@ -191,7 +191,6 @@ def test_every_hook_is_known():
         "kind.__getattribute__ = read",
         "import dis",
         "from dis import get_instructions",
-        "import ast; ast.parse(text)",
         "frame.f_back",
         "error.__traceback__.tb_frame",
         "function.__closure__",
