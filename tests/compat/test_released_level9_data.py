@@ -119,7 +119,9 @@ async def finish_edited_runs(client: Client, connect: Connect, facts: Facts) -> 
         await until(partial(app.is_parked, client, facts["also_parked"]))
     async with connect(facts["admin"]) as rollback, working(rollback, app.original):
         assert await result_of(client, facts["also_parked"]) == "brief"
-    assert paid == ["generous"]
+    # Release 0.5.0 recorded only the handler's file and bytecode. Both versions are in one file, so
+    # on another Python they count as unedited, and `also_parked` tries the new step first.
+    assert paid == ["generous"] * (2 if facts["level"] == 10 else 1)
 
 
 @upgrades_from("0.4.0")
