@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.coding_agents.lab import INSTALLED, REAL_AGENTS
 from tests.e2e.coding_agents.trials import TRIALS
+from tests.support.nodejs import find_node
 from tests.support.repositories import ROOT
 
 pytestmark = [pytest.mark.integration, pytest.mark.long, pytest.mark.timeout(1_200)]
@@ -23,10 +24,12 @@ ISOLATED = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
 def test_a_real_agent(agent, trial, tmp_path):
     if not (INSTALLED / "complete").exists():
         pytest.skip("the agents are not installed: run scripts/setup-coding-agents")
+    if not find_node():
+        pytest.skip("Node.js 26 is not installed: run scripts/setup-node")
     if sys.platform != "linux" or os.getuid():
         pytest.skip("real agents run only in a network namespace, which needs root on Linux")
     environment = {
-        "PATH": os.pathsep.join([str(ROOT / ".venv/node/bin"), "/usr/sbin", "/sbin", os.defpath]),
+        "PATH": os.pathsep.join([os.path.dirname(find_node()), "/usr/sbin", "/sbin", os.defpath]),
         "HOME": str(tmp_path),
         "TMPDIR": str(tmp_path),
         "LANG": "C.UTF-8",
