@@ -2,11 +2,16 @@
 
 import os
 import shutil
+import sys
 import warnings
 from pathlib import Path
 
 from setuptools import setup
 from setuptools.command.build_py import build_py
+
+# Given an extra, an old pip tries every version of every dependency before it reports this.
+if sys.version_info < (3, 15):  # noqa: UP036
+    sys.exit(f"coord needs Python 3.15 or newer, but this is Python {sys.version.split()[0]}")
 
 
 class BuildWithProtos(build_py):

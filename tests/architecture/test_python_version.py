@@ -30,7 +30,13 @@ def test_an_older_python_is_refused(monkeypatch):
 
 @pytest.mark.parametrize(
     "path",
-    ["coord/__init__.py", "agentnode/__init__.py", "agentnode/command.py", "chaos/__init__.py"],
+    [
+        "setup.py",
+        "coord/__init__.py",
+        "agentnode/__init__.py",
+        "agentnode/command.py",
+        "chaos/__init__.py",
+    ],
 )
 def test_an_older_python_can_parse_what_precedes_the_refusal(path):
     ast.parse((ROOT / path).read_text(encoding="utf-8"), feature_version=(3, 9))
