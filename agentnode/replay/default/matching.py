@@ -80,7 +80,8 @@ class Knowledge:
 
 
 class Matcher:
-    """Assigns slots to the calls of one run. `is_of_another_branch` is `Branches.is_another`."""
+    """Assigns slots to the calls of one run. `is_of_another_branch` is `Branches.is_another`.
+    `may_start_branches` returns whether a recorded branch that is missing may still appear."""
 
     def __init__(
         self,
@@ -88,7 +89,9 @@ class Matcher:
         claim: ClaimedTask,
         is_of_another_branch: Callable[[Hints, str, bool], bool],
         knowledge: Knowledge,
+        may_start_branches: Callable[[], bool],
     ) -> None:
+        self._may_start_branches = may_start_branches
         self._knowledge = knowledge
         self._history = history
         self._claim = claim
@@ -176,9 +179,8 @@ class Matcher:
             if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                 conflict = conflict or self._must_be_replayed(slot)
             elif self._may_be_own(slot, request) and self._may_answer(slot, address.hints):
-                return self._adopt(
-                    self._earliest(slot, request) if is_recompiled else slot, request
-                )
+                may_be_late = is_recompiled and not self._may_start_branches()
+                return self._adopt(self._earliest(slot, request) if may_be_late else slot, request)
         if conflict and not self._knowledge.is_per_round(address.identity, address.hints.site):
             raise ReplayError(
                 f"{call} was recorded at another line of the same code, so the handler took a "

@@ -27,6 +27,7 @@ from agentnode.replay.default.hints import Describer, differ_in_unchanged_code
 from agentnode.replay.default.marking import Marker
 from agentnode.replay.default.matching import Knowledge, Matcher, Request
 from agentnode.replay.default.reused_keys import ReusedKeys
+from agentnode.replay.execution.blocking import busy_branches
 from agentnode.replay.execution.branches import Branch, Origin
 from agentnode.replay.execution.rules import Checks, Expired, Failures, Parking, Rules
 from agentnode.replay.execution.run import Run
@@ -72,7 +73,14 @@ class DefaultRules(Rules):
     @cached_property
     def _matcher(self) -> Matcher:
         knowledge = Knowledge() if self.parking.guard is None else self.parking.guard.readings
-        return Matcher(self.history, self._run.held.claim, self.branches.is_another, knowledge)
+        branches = self.branches
+        return Matcher(
+            self.history,
+            self._run.held.claim,
+            branches.is_another,
+            knowledge,
+            lambda: bool(branches.thread) or any(busy_branches(branches)),
+        )
 
     # ---- beginning and end
 

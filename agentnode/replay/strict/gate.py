@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol, TypeGuard
 
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import TaskSuspended
+from agentnode.interpreter.coroutines import is_inside
 from agentnode.replay.execution.branches import THREAD, Branch, Origin
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.run import Run
@@ -310,9 +311,9 @@ class Gate:
         self._release()
 
     def _pair_in_order(self, judge: Judge, awaited: Record, waiting: list[Visit]) -> bool:
-        """Give the waiting calls that equal a record the earliest free records of such calls, and
-        return whether that has changed anything. A branch has taken its own, but Python 3.11
-        recorded the calls inside `asyncio.wait_for` under a branch that no longer exists."""
+        """Give the calls that wait inside `asyncio.wait_for` and equal a record the earliest free
+        records of such calls. Return whether that has changed anything. Each has taken a record of
+        its own branch, but Python 3.11 recorded it under a branch that no longer exists."""
 
         def is_equal(one: Record | None) -> TypeGuard[Stored]:
             if not (isinstance(one, Stored) and one.standing is Standing.REQUIRED):
@@ -322,7 +323,9 @@ class Gate:
 
         progress = self._progress
         for visit in filter(judge.holds, waiting):
-            if not is_equal(own := visit.record):
+            if not (
+                is_equal(own := visit.record) and is_inside(visit.caller.work, asyncio.wait_for)
+            ):
                 continue
             free = [one for one in judge.unreached() if is_equal(one)]
             first = min([own, *free], key=lambda one: one.slot.address.counts[-1])

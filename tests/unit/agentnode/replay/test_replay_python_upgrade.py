@@ -200,3 +200,30 @@ def test_every_version_of_python_computes_the_same_stamp(tmp_path):
     (file := tmp_path / "varied.py").write_text(VARIED)
     stamp = program_of(source_mark(runpy.run_path(str(file))["work"], "1")).stamp
     assert stamp == stamps.PYTHON + "3999D913"
+
+
+LATE_BRANCH = """
+    async def inner(ctx):
+        return await ctx.step(ask, 'idea')
+
+    async def outer(ctx):
+        await asyncio.sleep(1)
+        return await asyncio.create_task(inner(ctx))
+
+    @task
+    async def work(ctx: Context):
+        other = asyncio.create_task(outer(ctx))
+        await ctx.step(asyncio.sleep, 2)
+        own = await ctx.step(ask, 'idea')
+        found = await other, own
+        await ctx.wait('go')
+        return found
+"""
+
+
+async def test_a_branch_that_starts_late_keeps_its_outcome(app, old_python):
+    await app.start(LATE_BRANCH)
+    old_python.undo()
+    await app.deploy()
+    await app.signal()
+    assert await app.result() == ["idea 1", "idea 2"]

@@ -83,7 +83,7 @@ async def test_an_unknown_outcome_is_not_repeated_under_another_key(app):
 async def asks_twice(ctx, in_task, times=2):
     """On Python 3.11, `wait_for` ran its argument in a task."""
     first = ctx.step(ask, None)
-    found = [await (asyncio.create_task(first) if in_task else first)]
+    found = [await (asyncio.create_task(first) if in_task else asyncio.wait_for(first, 600))]
     found += [await ctx.step(ask, None) for _ in range(times - 1)]
     await ctx.wait("go")
     return found
@@ -101,3 +101,19 @@ async def test_the_record_that_it_gives_back_is_still_required(app):
     await app.deploy(asks_twice, False, 1)
     await app.signal()
     assert "step 'ask' of entry 2" in await app.parked()
+
+
+async def test_without_wait_for_a_call_does_not_get_the_record_of_a_removed_task(app):
+    async def body(ctx, helps):
+        if helps:
+            await asyncio.create_task(ctx.uuid())
+        await ctx.step(ask, str(await ctx.uuid()))
+        await ctx.wait("go")
+
+    await app.deploy(body, True)
+    await app.deploy(body, False)
+    await app.signal()
+    assert await app.parked()
+    await app.resolve(keep=True)
+    await app.result()
+    assert world.ledger == ["ask 0"]
