@@ -35,7 +35,7 @@ def test_a_change_names_itself_and_a_version_that_works(monkeypatch, name, value
     import_module("coord.integrations.langgraph")
     monkeypatch.delitem(sys.modules, "coord.integrations.langgraph")
     monkeypatch.setattr(name, value)
-    wanted = rf"does not work with langgraph \d.*{name} is missing .*install 'langgraph==1\.3\.\*'"
+    wanted = rf"does not work with langgraph \d.*{name} is missing .*'langgraph==1\.3\.7\.\*'"
     with pytest.raises(integrations.FrameworkError, match=wanted):
         import_module("coord.integrations.langgraph")
 
