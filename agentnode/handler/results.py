@@ -186,7 +186,7 @@ class Results(Generic[T]):
         values = core_schema.list_schema(core_schema.nullable_schema(handler.generate_schema(kind)))
         # JSON has null for both None and a missing result, so the annotation decides.
         is_optional = kind in (None, type(None)) or type(None) in typing.get_args(kind)
-        is_union = typing.get_origin(kind) in (None, typing.Union, types.UnionType)
+        is_union = typing.get_origin(kind) in (None, types.UnionType)
         make = cls._of_json if is_optional and is_union else cls
         of_list = core_schema.no_info_after_validator_function(make, values)
         return core_schema.json_or_python_schema(

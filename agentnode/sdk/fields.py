@@ -9,7 +9,7 @@ import dataclasses
 import typing
 from collections.abc import Mapping
 from types import NoneType, UnionType
-from typing import Annotated, Any, NamedTuple, Union
+from typing import Annotated, Any, NamedTuple
 
 import pydantic
 from pydantic.fields import FieldInfo
@@ -102,7 +102,7 @@ def members_of(annotation: Any) -> Mapping[str, Member] | None:
 def alternatives(annotation: Any) -> list[Any]:
     """Return the types that a value can have, without None and without wrappers."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
-    if origin in {Union, UnionType}:
+    if origin is UnionType:
         return [kind for one in arguments if one is not NoneType for kind in alternatives(one)]
     if origin is Annotated:
         return alternatives(arguments[0])

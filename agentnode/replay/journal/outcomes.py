@@ -16,7 +16,7 @@ import operator
 import re
 from collections.abc import AsyncIterable, Callable, Iterator, Mapping
 from types import FunctionType, UnionType
-from typing import Annotated, Any, Final, Protocol, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Protocol, get_args, get_origin
 
 from pydantic import PydanticSchemaGenerationError
 
@@ -302,7 +302,7 @@ def _storable(annotation: Any, name: str) -> Any:
     try:
         ValueType(annotation).check()
     except UNUSABLE:
-        is_union = get_origin(annotation) in (Union, UnionType)
+        is_union = get_origin(annotation) is UnionType
         members = get_args(annotation) if is_union else [annotation]
         if not (others := [one for one in members if not _is_stream(get_origin(one) or one)]):
             raise _refusal(_STREAM.format(name)) from None

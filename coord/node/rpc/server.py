@@ -394,7 +394,7 @@ class RpcServer:
             settings.cluster_id,
             secured=settings.certificates is not None,
             forward_keys=None if settings.security is None else settings.security.forward_keys,
-            jwts=None if settings.jwt is None else _jwt_checker(settings.jwt),
+            jwts=None if settings.jwt is None else JwtChecker(settings.jwt, time.monotonic),
             admin_token_hash=settings.admin_token_hash,
         )
 
@@ -461,10 +461,6 @@ class RpcServer:
         self.proposer.fail_waiting(shutting_down())
         await self._forwarder.close()
         await self.history.stop()
-
-
-def _jwt_checker(rules: JwtRules) -> JwtChecker:
-    return JwtChecker(rules, time.monotonic)
 
 
 async def _require_address(address: str) -> None:

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import cache
 from time import perf_counter
 from types import UnionType
-from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin
+from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 from pydantic.alias_generators import to_camel
@@ -87,7 +87,7 @@ def _shapes(model: type[Wire]) -> dict[str, _Shape]:
     shapes = {}
     for name, field in model.model_fields.items():
         shape = _Shape(last=sum(one.items for one in field.metadata if isinstance(one, Last)))
-        is_union = get_origin(field.annotation) in (Union, UnionType)
+        is_union = get_origin(field.annotation) is UnionType
         for kind in get_args(field.annotation) if is_union else [field.annotation]:
             if get_origin(kind) is list:
                 shape = shape._replace(item=get_args(kind)[0])
