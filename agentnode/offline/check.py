@@ -125,8 +125,9 @@ class Check:
     entry: str = ""  # the MODULE[:NAME] of the registry
     report: Report = field(default_factory=Report)
     fallbacks: Fallbacks = field(init=False)
-    # For each release that must check its own runs: their types and whether they are dead, by ID.
-    _deferred: dict[str, dict[str, tuple[str, bool]]] = field(default_factory=dict)
+    # For each release that must check its own runs: by ID, their types, whether they are dead,
+    # and why they stay on it.
+    _deferred: dict[str, dict[str, tuple[str, bool, str]]] = field(default_factory=dict)
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
@@ -173,12 +174,12 @@ class Check:
         assert fallback.unpack is not None
 
         def add(one: Finding) -> None:
-            found = Preview("behind", PINNED)
+            task_type, _, reason = left.pop(one.task_id)
+            found = Preview("behind", reason)
             if one.verdict != "continue":
-                found = Preview(one.verdict, f"{PINNED}, and {fallback.changes}: {one.cause}")
-            runs = report.dead if one.is_dead else report
-            runs.add(one.task_id, left.pop(one.task_id)[0], found)
-            if one.plan is not None:
+                found = Preview(one.verdict, f"{reason}, and {fallback.changes}: {one.cause}")
+            (report.dead if one.is_dead else report).add(one.task_id, task_type, found)
+            if one.plan is not None and reason == PINNED:  # other runs try the new code first
                 report.plans[one.task_id] = one.plan
             if one.excluded:
                 report.excluded[one.task_id] = one.excluded
@@ -195,8 +196,8 @@ class Check:
         try:
             await check_in_release(fallback.unpack, request, add)
         except UnusableError as error:
-            found = Preview("parked", f"{PINNED}. {_cannot_continue(release, str(error))}")
-            for task_id, (task_type, is_dead) in left.items():
+            for task_id, (task_type, is_dead, reason) in left.items():
+                found = Preview("parked", f"{reason}. {_cannot_continue(release, str(error))}")
                 (report.dead if is_dead else report).add(task_id, task_type, found)
 
     async def _check_strict_rules(self) -> None:
@@ -275,11 +276,11 @@ class Check:
                     yield partial(self._check_state, task_id, spec.type)
 
     async def _check_task(self, info: TaskInfo) -> None:
-        if await self._needs_release(info) and (await self.fallbacks.of(info.release)).unpack:
-            is_dead = TaskState(info.state) is TaskState.DEAD
-            self._deferred.setdefault(info.release, {})[info.task_id] = info.spec.type, is_dead
+        found, runs = await self._judge(info)
+        if found.verdict == "behind" and (await self.fallbacks.of(info.release)).unpack:
+            deferred = info.spec.type, runs is self.report.dead, found.cause
+            self._deferred.setdefault(info.release, {})[info.task_id] = deferred
         else:
-            found, runs = await self._judge(info)
             runs.add(info.task_id, info.spec.type, found)
 
     async def _judge(self, info: TaskInfo) -> tuple[Preview, Runs]:
@@ -340,7 +341,7 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        problem, is_local, changes, *_ = await self.fallbacks.of(info.release)
+        problem, is_local, changes, unpack, _ = await self.fallbacks.of(info.release)
         if is_local:
             return found  # the replay has used the release's own code
         if problem:
@@ -348,13 +349,14 @@ class Check:
         self.report.excluded.pop(info.task_id, None)
         if found.doubt:
             return Preview("undecided", found.doubt)
-        if changes:
+        reason = found.cause.partition(". ")[0]
+        if changes and not unpack:
             return Preview(
                 "undecided",
-                f"{PINNED}, and libraries have changed: {changes}. To replay it, check its"
+                f"{reason}, and libraries have changed: {changes}. To replay it, check its"
                 " application with COORD_RELEASE_KEY set",
             )
-        return Preview("behind", found.cause.partition(". ")[0])
+        return Preview("behind", reason)
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:
         try:

@@ -25,7 +25,7 @@ class Fallback(NamedTuple):
 
     problem: str = ""  # why it could not start the release
     is_local: bool = False  # a pinned release has the local source, so its runs can be replayed
-    changes: str = ""  # how the libraries differ from those of a pinned release
+    changes: str = ""  # how the libraries differ from those of the release
     unpack: Callable[[Path], None] | None = None  # if its own code must show what those changes do
     pinned: Manifest | None = None
 
@@ -62,23 +62,25 @@ class Fallbacks:
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
             manifest = archive.manifest
             if manifest.is_pinned:
-                return self._judge_pinned(archive, is_verified=bool(keys))._replace(pinned=manifest)
+                return self._compare(archive, is_verified=bool(keys))._replace(pinned=manifest)
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
         if manifest.digest == self._own_digest(tuple(manifest.modules)):
             return Fallback("it has the same source, so a setting may have changed")
-        return Fallback()
+        return self._compare(archive, is_verified=bool(keys))
 
-    def _judge_pinned(self, archive: Archive, *, is_verified: bool) -> Fallback:
-        pinned = archive.manifest
-        changes = ", ".join(pinned.changed_libraries())
+    def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
+        """Compare a release with the local source and libraries."""
+        old = archive.manifest
+        changes = ", ".join(old.changed_libraries())
         with suppress(LoadError):
-            own = own_release(self._registry, pinned.queues, self._entry or pinned.entry, pins=True)
+            entry = self._entry or old.entry
+            own = own_release(self._registry, old.queues, entry, pins=old.is_pinned)
             local = own.archive.manifest
-            if (local.files, local.digest) == (pinned.files, pinned.digest):
+            if old.is_pinned and (local.files, local.digest) == (old.files, old.digest):
                 own.follow_paths()
                 return Fallback(is_local=True)
-            if changes and is_verified and local.is_related(pinned):
+            if changes and is_verified and local.is_related(old):
                 return Fallback(changes=changes, unpack=partial(unpack, archive, own))
         return Fallback(changes=changes)
 
