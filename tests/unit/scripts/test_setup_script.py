@@ -67,7 +67,7 @@ def test_an_older_python_gets_one_message_with_the_remedy(clone: Path) -> None:
         assert line.startswith("setup: coord needs Python 3.15 or newer, but ")
         return line
 
-    assert "is Python 3.14.8. Install it, or set PYTHON" in refusal(OLD="3.14.8")
+    assert "is Python 3.14.8. Install Python 3.15, or set PYTHON" in refusal(OLD="3.14.8")
     assert "python9 is not installed" in refusal(PYTHON="python9")
     assert not (clone / ".venv").exists()
     setup(clone, "--minimal")
