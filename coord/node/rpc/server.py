@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 import grpc.aio
@@ -101,8 +101,11 @@ from coord.replication.port import Replicator, StateMachine, WriteBlock
 from coord.security.channels import INSECURE, PortCertificates, add_port, fixed_window
 
 # A node without TLS starts faster without cryptography.
-lazy from coord.security.jwts import JwtChecker, JwtRules
-lazy from coord.security.signing import NodeAuthority
+lazy from coord.security.jwts import JwtChecker
+
+if TYPE_CHECKING:  # a dataclass would load a lazy import that begins a field's annotation
+    from coord.security.jwts import JwtRules
+    from coord.security.signing import NodeAuthority
 
 MakeService = Callable[[Backend], Service]
 MakeStream = Callable[[Backend, Dispatcher], StreamService[Any]]
