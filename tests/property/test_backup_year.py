@@ -88,7 +88,8 @@ def plant(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give the function that a mutant changes its faulty code."""
 
     def parts(code: CodeType) -> list[CodeType]:
-        return [one for one in code.co_consts if isinstance(one, CodeType)]
+        found = [one for one in code.co_consts if isinstance(one, CodeType)]
+        return [one for one in found if one.co_name != "__annotate__"]  # it changes with its owner
 
     def replace(owner: object, sound: CodeType, faulty: CodeType) -> None:
         (new,) = (b for a, b in zip(parts(sound), parts(faulty), strict=True) if a != b)

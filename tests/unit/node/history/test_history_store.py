@@ -102,6 +102,7 @@ def test_the_size_levels_off_at_the_budget() -> None:
     assert 0.85 * BUDGET < min(sizes[50:]) <= max(sizes) < 1.1 * BUDGET
     oldest = listed(store)[0]
     assert (listed(store), gaps(store)) == (list(range(oldest, 100)), [(1, oldest - 1, "evicted")])
+    store.close()
 
 
 def test_expired_segments_are_deleted(store: Store, tmp_path: Path) -> None:
