@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import starmap
-from typing import Final
+from typing import Final, NamedTuple
 
 from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
@@ -108,6 +108,15 @@ class Report(Runs):
         return not (is_stopped or self.held_back or self.errors)
 
 
+class _Deferred(NamedTuple):
+    """A run that stays on its release for `reason`. If not pinned, it tries new code first."""
+
+    task_type: str
+    is_dead: bool
+    is_pinned: bool
+    reason: str
+
+
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
@@ -125,9 +134,8 @@ class Check:
     entry: str = ""  # the MODULE[:NAME] of the registry
     report: Report = field(default_factory=Report)
     fallbacks: Fallbacks = field(init=False)
-    # For each release that must check its own runs: by ID, their types, whether they are dead,
-    # and why they stay on it.
-    _deferred: dict[str, dict[str, tuple[str, bool, str]]] = field(default_factory=dict)
+    # For each release that must check its own runs: those runs, by ID.
+    _deferred: dict[str, dict[str, _Deferred]] = field(default_factory=dict)
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
@@ -174,12 +182,12 @@ class Check:
         assert fallback.unpack is not None
 
         def add(one: Finding) -> None:
-            task_type, _, reason = left.pop(one.task_id)
+            task_type, _, is_pinned, reason = left.pop(one.task_id)
             found = Preview("behind", reason)
             if one.verdict != "continue":
                 found = Preview(one.verdict, f"{reason}, and {fallback.changes}: {one.cause}")
             (report.dead if one.is_dead else report).add(one.task_id, task_type, found)
-            if one.plan is not None and reason == PINNED:  # other runs try the new code first
+            if one.plan is not None and is_pinned:
                 report.plans[one.task_id] = one.plan
             if one.excluded:
                 report.excluded[one.task_id] = one.excluded
@@ -196,7 +204,7 @@ class Check:
         try:
             await check_in_release(fallback.unpack, request, add)
         except UnusableError as error:
-            for task_id, (task_type, is_dead, reason) in left.items():
+            for task_id, (task_type, is_dead, _, reason) in left.items():
                 found = Preview("parked", f"{reason}. {_cannot_continue(release, str(error))}")
                 (report.dead if is_dead else report).add(task_id, task_type, found)
 
@@ -278,7 +286,8 @@ class Check:
     async def _check_task(self, info: TaskInfo) -> None:
         found, runs = await self._judge(info)
         if found.verdict == "behind" and (await self.fallbacks.of(info.release)).unpack:
-            deferred = info.spec.type, runs is self.report.dead, found.cause
+            is_dead, is_pinned = runs is self.report.dead, await self._needs_release(info)
+            deferred = _Deferred(info.spec.type, is_dead, is_pinned, found.cause)
             self._deferred.setdefault(info.release, {})[info.task_id] = deferred
         else:
             runs.add(info.task_id, info.spec.type, found)
