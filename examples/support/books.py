@@ -6,6 +6,7 @@ from __future__ import annotations
 import functools
 import os
 import signal
+import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -22,14 +23,21 @@ REFUNDS = sa.Table(
     sa.Column("order", sa.Integer, nullable=False),
     sa.Column("dollars", sa.Integer, nullable=False),
 )
+_creating = threading.Lock()
 
 
 def _path() -> str:
     return os.environ.get("SUPPORT_DATABASE") or str(Path(os.environ["CHAOS_DIR"], "shop.db"))
 
 
-@functools.cache
 def engine() -> sa.Engine:
+    """Return the process's one engine, also if several threads ask for it first."""
+    with _creating:
+        return _engine()
+
+
+@functools.cache
+def _engine() -> sa.Engine:
     if url := os.environ.get("SUPPORT_DATABASE_URL"):
         return sa.create_engine(url)
     created = sa.create_engine(sa.URL.create("sqlite", database=_path()))

@@ -13,10 +13,10 @@ def empty_books(monkeypatch, tmp_path):
         path.unlink(missing_ok=True)
 
     monkeypatch.setenv("SUPPORT_DATABASE", str(path := tmp_path / "shop.db"))
-    books.engine.cache_clear()
+    books._engine.cache_clear()
     yield reset
     reset()
-    books.engine.cache_clear()
+    books._engine.cache_clear()
 
 
 @pytest.fixture
