@@ -28,11 +28,11 @@ else:
 
     def __getattr__(name: str) -> object:
         """Load the SDK on first use. Helper processes import this package without needing it."""
-        from coord.common.moved import former_names
-
         if name == "__all__" or not name.startswith("_"):
             _load()
-        return globals()[name] if name in globals() else former_names(__name__)(name)
+        if name not in globals():
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return globals()[name]
 
     def __dir__() -> list[str]:
         _load()

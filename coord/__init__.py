@@ -8,8 +8,3 @@ if sys.version_info < (3, 15):  # noqa: UP036
         f"coord needs Python 3.15 or newer, but this is Python {sys.version.split()[0]}. "
         "Install it in a new virtual environment of Python 3.15."
     )
-
-from coord.common.moved import MovedModules
-
-# It goes first: the path finder would load `coord.rpc.gen.task_pb2` as a second copy.
-sys.meta_path.insert(0, MovedModules())

@@ -25,7 +25,7 @@ async def double(number: int) -> int:
 """
 # This also runs against earlier releases, so it uses their import paths.
 _NODE: Final = """
-from coord.terminal.imports import without_collections
+from coord.common.terminal.imports import without_collections
 
 with without_collections():
     import coord.cli.app, coord.cli.cluster.node, coord.node.serve

@@ -12,9 +12,6 @@ an IndefiniteError means that it may have.
 
 from __future__ import annotations
 
-import sys
-from typing import TYPE_CHECKING
-
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
 from coord.client.approval_types import TaskApproval
@@ -203,7 +200,6 @@ from coord.client.workflow_types import (
     WorkflowState,
 )
 from coord.common.causes import Lead
-from coord.common.moved import former_names
 from coord.security.credentials import Credentials
 from coord.storage.backup.manifest import BackupInfo, Manifest
 
@@ -401,8 +397,3 @@ __all__ = [
     "WorkflowState",
     "prefix_end",
 ]
-
-if not TYPE_CHECKING:  # type checkers would accept every name
-    __getattr__ = former_names(__name__)
-    sys.modules["coord.client.types"].__getattr__ = former_names("coord.client.types")
-del TYPE_CHECKING, former_names

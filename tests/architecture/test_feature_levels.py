@@ -44,7 +44,7 @@ def test_each_feature_is_described_once_in_order_and_used(sources: dict[str, str
     table = (ROOT / TABLE).read_text(encoding="utf-8")
     names = re.findall(r'^(\w+): Final = \d+\n""".+"""$', table, re.MULTILINE)
     assert names == [name for name in vars(levels) if name.isupper()]
-    highest, *features = (getattr(levels, name) for name in names)
+    highest, _lowest, *features = (getattr(levels, name) for name in names)
     assert [*features, highest] == sorted([*features, highest])
     lines = (line for text in sources.values() for line in text.splitlines() if "_LEVEL" in line)
     assert not set(names).difference(re.findall(r"\w+", " ".join(lines)))

@@ -45,7 +45,7 @@ def python(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_a_process_loads_only_what_it_needs(name):
     trace = python("-v", *PROGRAMS[name]).stderr
     loaded = set(re.findall(r"^import '([\w.]+)'", trace, re.MULTILINE))
-    assert "coord.common.moved" in loaded
+    assert "coord" in loaded
     assert not loaded & (UNWANTED[name] | RARELY_NEEDED)
     if name != "node":
         assert {one for one in loaded if one.startswith("coord.core.")} <= FEATURE_LEVELS
@@ -93,7 +93,6 @@ names = dir(agentnode)
 from agentnode import *
 assert {"Agent", "Client"} < set(agentnode.__all__) <= set(names) & set(globals())
 assert agentnode.errors.PermanentError is PermanentError
-assert agentnode.registry.Registry is Registry
 assert not hasattr(agentnode, "Agnet")
 assert gc.isenabled() and gc.get_freeze_count() <= frozen
 """

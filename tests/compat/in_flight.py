@@ -41,7 +41,7 @@ from coord.client import Client, Credentials, TaskState
 from coord.core.journal.queries import journal_of
 from coord.core.tasks.records import serial_of
 from coord.node.node import Hardware
-from coord.recovery.stopped import open_stopped
+from coord.node.recovery.stopped import open_stopped
 from coord.security.tokens import TokenKind, new_token
 from tests.support.backups import Nodes, real_nodes
 from tests.support.old_build import Build, extract

@@ -13,7 +13,7 @@ from typing import Any
 # This also runs against earlier releases, so it uses their import paths.
 from coord.client import Client
 from coord.node.node import Hardware
-from coord.recovery.stopped import open_stopped
+from coord.node.recovery.stopped import open_stopped
 from tests.compat.in_flight import serving
 
 

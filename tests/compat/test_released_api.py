@@ -4,7 +4,6 @@ The files in api/ say what that was; see `api_tool.py`."""
 
 from __future__ import annotations
 
-import importlib
 import inspect
 import json
 from datetime import timedelta
@@ -13,7 +12,6 @@ from typing import Any
 
 import pytest
 
-import agentnode
 import coord.client
 from agentnode import AsyncTaskContext, Registry, TaskContext, WorkerConfig
 from agentnode.replay.journal.call import effect_of
@@ -89,20 +87,6 @@ def test_a_changed_command_or_message_is_caught(
     assert breaks_of(name, offered) == []
     changed = {} if planted is None else {name: planted}
     assert breaks_of(name, changed)[0].startswith(f"{name}: {problem}")
-
-
-def test_old_paths_lead_to_the_same_objects() -> None:
-    for old, new in (
-        ("coord.rpc.gen.task_pb2", "coord.pb.task_pb2"),
-        ("coord.rpc.gen", "coord.pb"),
-    ):
-        assert importlib.import_module(old) is importlib.import_module(new)
-        assert importlib.import_module(old).__name__ == new
-    assert coord.client.__getattr__("errors").CoordError is coord.client.CoordError
-    assert agentnode.__getattr__("context").TaskContext is TaskContext
-    with pytest.raises(ModuleNotFoundError):
-        importlib.import_module("coord.rpc.gen.nothing_pb2")
-    assert not hasattr(coord.client, "nothing")
 
 
 def test_defaults_that_the_record_lacks_are_unchanged() -> None:

@@ -7,12 +7,6 @@ The client is thread-safe. It runs the async client's event loop in one backgrou
 `scripts/gen_sync_client` generates this package's modules, except `loop` and `by_hand`.
 """
 
-from typing import TYPE_CHECKING
-
 from coord.client.sync.client import Board, Client, HeldLease, LockGrant, LostSignal, Watch
-from coord.common.moved import former_names
 
 __all__ = ["Board", "Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
-
-if not TYPE_CHECKING:  # type checkers would accept every name
-    __getattr__ = former_names(__name__)

@@ -19,6 +19,8 @@ from typing import Final
 
 HIGHEST_LEVEL: Final = 15
 """The highest level that this build supports."""
+LOWEST_LEVEL: Final = 14
+"""The lowest level at which a node serves. The rules below it only replay stored logs."""
 
 # Level 1
 BOUNDS_LEVEL: Final = 1
