@@ -20,7 +20,6 @@ from coord.client.mailboxes.calls import write
 from coord.client.name_lists import name_list
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.paging import Pager
-from coord.client.runs.levels import write_tasks
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks import loading, resolving
 from coord.client.tasks.approvals import TaskApprovals
@@ -603,7 +602,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
                     traces=traces,
                 )
 
-            return _submitted(await write_tasks(self._core, SUBMIT, build, specs, deadline))
+            return _submitted(await self._core.writer.write(SUBMIT, build, deadline))
 
         return Batcher(send, of_one=(PermissionDeniedError,))
 
