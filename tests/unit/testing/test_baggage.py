@@ -1,14 +1,9 @@
 """The request context that middleware attaches to a submit."""
 
-from functools import partial
-
 import pytest
-from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, hours
 from coord.core.base.traces import merged_trace
-from coord.node.rpc.server import Driver
-from coord.testing import LocalCluster
 
 ODD = {"id": "a b,c=d;é\n%20", "=": ""}
 
@@ -115,23 +110,3 @@ def test_spans_and_baggage_are_inherited_separately():
     assert merged_trace(9, "own", "parent\na=1") == "own\na=1"
     assert merged_trace(9, "\nb=2", "parent\na=1") == "parent\nb=2"
     assert merged_trace(8, "\nb=2", "parent") == "parent"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("level", "sets", "warnings"), [(8, "root", 1), (8, "leaf", 1), (8, "none", 0), (9, "root", 0)]
-)
-async def test_an_old_cluster_causes_one_warning(monkeypatch, level, sets, warnings):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
-    app = App(**{sets: {"id": "7"}})
-
-    @app.agent.task()
-    async def root(ctx: Context) -> None:
-        await ctx.call(app.leaf)
-
-    with capture_logs() as logs:
-        async with LocalCluster() as cluster:
-            cluster.work(app.agent)
-            for _ in range(2):
-                await (await root.submit()).result()
-    assert str(logs).count("drops op.baggage") == warnings

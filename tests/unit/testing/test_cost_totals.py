@@ -22,7 +22,6 @@ from coord.client import (
     PermissionDeniedError,
 )
 from coord.core.costs.state import cost_tables
-from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
@@ -172,13 +171,10 @@ async def test_partial_hours_are_exact_while_the_history_has_them(cluster) -> No
     assert ([one.calls for one in report.intervals.values()], report.gaps) == ([3, 3, 3], ())
 
 
-async def test_calls_around_an_upgrade_and_a_new_label_count_once(monkeypatch) -> None:
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
+async def test_calls_around_a_new_label_count_once() -> None:
     async with checked_cluster() as cluster:
         client = cluster.client
         await limit_tenants(client)
-        with pytest.raises(CoordError, match="level 10"):
-            await client.history.set_cost_label("team")
 
         async def calls(count: int) -> None:
             for _ in range(count):
@@ -186,14 +182,12 @@ async def test_calls_around_an_upgrade_and_a_new_label_count_once(monkeypatch) -
 
         async def change() -> None:
             await calls(3)
-            await client.cluster.raise_level(10)
-            await calls(3)
             await client.history.set_cost_label("team")
 
         await asyncio.gather(change(), *[call(client, queue=f"q{n}") for n in range(20)])
         await calls(2)
-        assert await spent(client) == ({"": 20, "acme": 8}, [])
-        assert await spent(client, "label:team") == ({"": 20, "red": 8}, [])
+        assert await spent(client) == ({"": 20, "acme": 5}, [])
+        assert await spent(client, "label:team") == ({"": 20, "red": 5}, [])
         await cluster.advance(days=30)
         assert await spent(client, labels={"tenant": "acme"}) == ({"acme": 5}, ["expired"])
         assert await spent(client, labels={"team": "red"}) == ({"acme": 2}, ["expired"])

@@ -12,12 +12,11 @@ import pytest
 
 from agentnode import Agent, Context, days, hours
 from coord.cli.exits import CommandError
-from coord.client import Charges, Client, CoordError, InvalidArgumentError, PermissionDeniedError
+from coord.client import Charges, Client, InvalidArgumentError, PermissionDeniedError
 from coord.integrations.usage import charge_usage, set_price
 from coord.node.history.costs import CostFilter, find_calls
 from coord.node.history.pages import PageReader, Wanted
 from coord.node.history.store import Store
-from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
@@ -260,31 +259,6 @@ async def test_a_deploy_neither_repeats_nor_reprices_a_call() -> None:
         await handle.result()
         calls = await cluster.client.history.model_calls(handle.task_id)
         assert [call.usd for call in calls] == [0.01, 0.02, 0.02]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("level", "gaps"), [(8, ["upgrade"]), (7, ["upgrade", "disabled"])])
-async def test_the_time_before_an_upgrade_is_a_gap(monkeypatch, level, gaps) -> None:
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
-    async with checked_cluster() as cluster:
-        client, history = cluster.client, cluster.client.history
-        cluster.work(agent)
-        old = await run(leaf)
-        with pytest.raises(CoordError, match="level 9"):
-            await history.cost()
-        await client.cluster.raise_level(8)
-        running = await long_step.submit()
-        await cluster.advance(seconds=1)
-        await client.cluster.raise_level(9)
-        await cluster.advance(seconds=1)
-        await history.configure(enabled=True)
-        await running.result()
-        new = await run(leaf)
-        assert await spent(client, "task") == {running.task_id: 0.01, new: 0.01}
-        for run_id, reasons in ("", gaps), (old, gaps), (new, []):
-            assert [gap.reason for gap in (await history.cost(run_id=run_id)).gaps] == reasons
-        await cluster.advance(days=8)
-        assert (await history.cost()).gaps == ()
 
 
 @pytest.mark.slow

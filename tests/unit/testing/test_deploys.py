@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from types import SimpleNamespace
 from typing import Annotated
 
@@ -12,7 +11,6 @@ from pydantic import AfterValidator, create_model
 from agentnode import Agent, Context, Rate, Retry, wait_for
 from agentnode.runners.fingerprint import fingerprint_of
 from coord.client import FailedPreconditionError, TaskState, WorkflowState
-from coord.node.runtime.driver import Driver
 from tests.support.deployments import check_state, checked_cluster, release
 
 
@@ -194,22 +192,6 @@ async def test_a_malformed_payload_without_a_form_still_fails(cluster):
     found = await cluster.client.tasks.get(task.task_id)
     assert found.state is TaskState.DEAD
     assert "is not valid for" in found.last_error
-
-
-async def test_below_level_8_a_node_is_released_with_a_growing_delay(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
-    async with checked_cluster() as cluster:
-        bad = cluster.work(BAD.agent)
-        flow = await GOOD.reply.start(HI)
-        await flow.signal("go")
-        await cluster.advance(60)
-        assert (
-            "is not valid for"
-            in (await cluster.client.workflows.explain(flow.workflow_id)).nodes[0].reason
-        )
-        await bad.stop()
-        cluster.work(GOOD.agent)
-        assert await flow.result(timeout_ms=31_000) == "hi"
 
 
 # ---- aliases

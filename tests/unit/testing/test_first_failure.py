@@ -6,7 +6,6 @@ import asyncio
 import json
 import re
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 import pytest
@@ -14,7 +13,6 @@ import pytest
 from agentnode import Agent, Context, Node, Results, Retry, TaskFailedError, each
 from coord.client import Budget
 from coord.client.diagnosis.failures import MAX_DEPTH
-from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
 from tests.support.cross_products import sampled
 from tests.support.fan_out import ANSWERS, TOPICS, FanOut
@@ -88,21 +86,6 @@ async def test_the_item_of_a_map_is_found_and_recovered(cluster, on_exhausted, f
     (command,) = failure["commands"]
     await coord(cluster, command)
     assert list(await handle.result()) == ANSWERS[:3]
-
-
-async def test_an_older_cluster_gets_commands_that_it_supports(monkeypatch) -> None:
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    app = FanOut()
-    app.down.add("a")
-    app.malformed.add("b")
-    async with LocalCluster() as cluster:
-        cluster.work(app.agent)
-        handle, alone = await app.report.submit(["a"]), await app.research.submit("b")
-        assert not (await explained(cluster, alone.task_id))["first_failure"]["retry_from_entry"]
-        app.down.clear()
-        for command in (await explained(cluster, handle.task_id))["first_failure"]["commands"]:
-            await coord(cluster, command)
-        assert await handle.result() == ["notes on a"]
 
 
 async def test_the_model_is_blamed_although_other_steps_follow_it(cluster) -> None:

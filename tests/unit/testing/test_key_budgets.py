@@ -1,12 +1,9 @@
 """One key of a budget can have its own amount."""
 
-from functools import partial
-
 import pytest
 
 from agentnode import Agent, Context
-from coord.client import Budget, CoordError, InvalidArgumentError, NotFoundError, TaskState
-from coord.node.runtime.driver import Driver
+from coord.client import Budget, InvalidArgumentError, NotFoundError, TaskState
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 
@@ -93,15 +90,6 @@ async def test_only_a_budget_by_label_takes_overrides(cluster):
         await limits.set("usd", **settings)
         with pytest.raises(InvalidArgumentError, match=why):
             await limits.set_key_budget("usd", "a", 1)
-
-
-async def test_level_8_refuses_overrides(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
-    async with checked_cluster() as cluster:
-        await cluster.client.limits.set("usd", budget=DAILY, by="tenant")
-        with pytest.raises(CoordError, match="level 9"):
-            await cluster.client.limits.set_key_budget("usd", "a", 1)
-        assert (await cluster.client.limits.get_key("usd", "a")).budget == 10
 
 
 @pytest.mark.slow

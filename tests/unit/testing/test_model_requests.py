@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from functools import partial
 
 import pytest
 from structlog.testing import capture_logs
@@ -12,7 +11,6 @@ from structlog.testing import capture_logs
 from agentnode import Agent, Context, LimitBudget, Retry, TaskContext, WorkflowBudget
 from agentnode.handler.requests import begin_request, record_model_call
 from coord.client.limits import Limits
-from coord.node.runtime.driver import Driver
 from tests.support.deployments import checked_cluster
 
 ESTIMATE, GUESS, USED = 2_000, 30, 700
@@ -201,23 +199,6 @@ async def test_requests_count_against_the_workflows_around_their_own(cluster):
     await (await outer.start()).result()
     for name in "inner/budget", "outer/budget":
         assert [key.spent for key in await cluster.client.limits.keys(name)] == [USED + GUESS]
-
-
-async def test_budgets_behave_as_before_until_the_cluster_is_upgraded(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    async with checked_cluster() as cluster:
-        await cluster.client.limits.set("tokens", budget=LimitBudget(10**9))
-        cluster.work(agent)
-        await run(ask, ["rejected"])
-        assert await totals(cluster) == (0, 0, ESTIMATE)
-        await run(ask, ["unknown", "billed"])
-        assert await totals(cluster) == (2, USED, ESTIMATE + USED)
-        running = await ask.submit(["billed"], 20)
-        await cluster.advance(seconds=1)
-        await cluster.client.cluster.raise_level(10)
-        await running.result()
-        await run(ask, ["rejected"])
-        assert await totals(cluster) == (3, 2 * USED, ESTIMATE + 2 * USED)
 
 
 @pytest.mark.slow

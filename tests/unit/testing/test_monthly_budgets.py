@@ -2,7 +2,6 @@
 
 import json
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 import pytest
 
@@ -11,7 +10,6 @@ from coord.client import CoordError, InvalidArgumentError, LimitBudget
 from coord.common.cron import zone_of
 from coord.common.months import month_number, month_offsets
 from coord.core.scheduling.limits.months import MAX_OFFSETS, Months
-from coord.node.runtime.driver import Driver
 from tests.support.dashboard import dashboard
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.pages import Shell
@@ -121,14 +119,6 @@ async def test_an_unsuitable_zone_is_refused(cluster, zone, why):
 def test_contradictory_options_are_refused(options):
     with pytest.raises(ValueError, match='"month"'):
         LimitBudget(1, **options)
-
-
-async def test_level_10_refuses_monthly_and_hard_budgets(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=10))
-    async with checked_cluster() as cluster:
-        for budget in LimitBudget(1, per="month"), LimitBudget(1, hard=True):
-            with pytest.raises(CoordError, match="level 11"):
-                await cluster.client.limits.set("usd", budget=budget)
 
 
 async def test_a_node_that_ignores_the_options_is_noticed(cluster, monkeypatch):

@@ -2,13 +2,11 @@
 
 import asyncio
 import weakref
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, TaskContext
 from coord.client import BulkAction, CoordError, TaskFilter, TaskState
-from coord.node.runtime.driver import Driver
 from coord.testing import crash_everywhere
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
@@ -257,12 +255,3 @@ async def test_a_script_waits_for_its_cleanups():
         shop = Shop()
         await asyncio.to_thread(shop.agent.run, shop.run, ["a", "b"])
         assert shop.log == ["b completed", "a completed"]
-
-
-async def test_level_11_refuses_cleanups_and_pauses(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=11))
-    async with checked_cluster() as cluster:
-        handle = await Shop().started(cluster, "a")
-        for call in handle.result, handle.pause:
-            with pytest.raises(CoordError, match="feature level 12"):
-                await call()

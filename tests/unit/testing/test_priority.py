@@ -1,15 +1,10 @@
 """Changing the priority of tasks that have been submitted."""
 
-from functools import partial
-
 import pytest
 
 from agentnode import Agent, Context
 from coord.client import (
-    BulkAction,
-    BulkPlan,
     Client,
-    CoordError,
     FailedPreconditionError,
     InvalidArgumentError,
     OrderPolicy,
@@ -19,7 +14,6 @@ from coord.client import (
     TaskState,
     WorkflowFilter,
 )
-from coord.node.runtime.driver import Driver
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
 
@@ -171,16 +165,6 @@ async def test_changes_need_a_permission_and_are_audited():
         await admin.bulk.run(await admin.bulk.count("prioritize", TaskFilter(), priority=3))
         subjects = {one.subject for one in (await admin.auth.audit()).records}
         assert {f"{task_id} (priority 2)", "priority 3 for 1 in *"} <= subjects
-
-
-async def test_level_8_refuses_changes(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
-    async with checked_cluster() as cluster:
-        [task_id] = await submit(client := cluster.client, 1)
-        with pytest.raises(CoordError, match="level 9"):
-            await client.tasks.set_priority(task_id, 1)
-        with pytest.raises(CoordError, match="level 9"):
-            await client.bulk.run(BulkPlan(BulkAction.PRIORITIZE, TaskFilter(), 1, 1, priority=1))
 
 
 async def test_the_dashboard_changes_one_task_or_all_that_match():

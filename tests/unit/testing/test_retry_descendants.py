@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import Counter
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days, gather
 from coord.client import BulkAction, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
-from coord.node.rpc.server import Driver
 from coord.testing import crash_everywhere
 from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
@@ -282,20 +280,6 @@ async def test_a_worker_needs_no_right_to_manage_the_workflow_that_it_resumes():
         down.clear()
         await cluster.client.tasks.retry(run.task_id)
         assert await run.result(timeout_ms=days(1)) == "a"
-
-
-async def test_a_run_that_died_at_level_9_recovers_once_the_level_is_raised(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    calls.clear()
-    async with checked_cluster() as cluster:
-        cluster.work(agent)
-        runs = await outage(cluster, 1)
-        await cluster.client.tasks.retry(runs[0].task_id)
-        await failed(cluster, runs[0])
-        assert repeated() == {}
-        await cluster.client.cluster.raise_level(10)
-        await cluster.client.tasks.retry(runs[0].task_id)
-        await check_recovered(cluster, runs)
 
 
 @pytest.mark.slow

@@ -13,7 +13,6 @@ from agentnode import Agent, Concurrency, Rate, Retry, key
 from coord.client import Client, PermissionDeniedError, TaskSpec
 from coord.client.tasks.task_types import declare_types
 from coord.node.rpc.services.tasks.payloads import PayloadReader
-from coord.node.runtime.driver import Driver
 from coord.pb.task_type_pb2 import DeclareTaskTypesRequest
 from coord.workflow.files import read_text
 from tests.support.dashboard import dashboard
@@ -197,57 +196,6 @@ async def test_a_worker_declares_again_in_a_new_session(cluster):
     await cluster.client.sessions.close(worker.session_id)
     await cluster.advance(30)
     assert await listed(cluster) == [("job", "", 1, True)]
-
-
-async def test_a_worker_warns_and_runs_until_the_level_is_raised(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
-    async with checked_cluster() as cluster:
-        with capture_logs() as logs:
-            await deploy(cluster, 1)
-            assert (await submitted(cluster)).priority == 0
-            await cluster.advance(11)
-        assert [one["queue"] for one in warnings(logs)] == ["q"]
-        assert (await cluster.client.queues.get("q")).completed_total == 1
-        await cluster.client.cluster.raise_level(9)
-        await cluster.advance(6)
-        assert (await submitted(cluster)).priority == 1
-
-
-async def test_an_option_above_the_level_costs_no_other_option(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=12))
-    agent = Agent(queue="q")
-
-    @agent.task(retry=Retry(1))
-    async def pay() -> None: ...
-
-    @agent.task(retry=Retry(2), clean_up_after_ms=0)
-    async def rent() -> None: ...
-
-    async def options(name):
-        task = await cluster.client.tasks.submit("q", type=name, delay_ms=600_000)
-        spec = (await cluster.client.tasks.get(task.task_id)).spec
-        return spec.max_attempts, spec.clean_up_after_ms
-
-    async with checked_cluster() as cluster:
-        with capture_logs() as logs:
-            cluster.work(agent)
-            await cluster.advance(11)
-        assert [await options("pay"), await options("rent")] == [(1, None), (2, None)]
-        assert [one["types"] for one in warnings(logs)] == [["rent"]]
-        await cluster.client.cluster.raise_level(13)
-        await cluster.advance(6)
-        assert [await options("pay"), await options("rent")] == [(1, None), (2, 0)]
-        assert await listed(cluster) == [("pay", "", 1, True), ("rent", "", 1, True)]
-
-
-async def test_a_worker_warns_about_tasks_that_came_before_it_at_level_9(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    async with checked_cluster() as cluster:
-        early = await cluster.client.tasks.submit("q", b"1", type="job", delay_ms=60_000)
-        with capture_logs() as logs:
-            await deploy(cluster, 1)
-        assert [one["examples"] for one in warnings(logs)] == [[early.task_id]]
-        assert (await cluster.client.tasks.get(early.task_id)).spec.priority == 0
 
 
 async def test_a_declaration_widens_no_rights():

@@ -1,7 +1,6 @@
 """Workers whose handlers for one task type differ: two applications, or a deploy."""
 
 import runpy
-from functools import partial
 
 import pytest
 from structlog.testing import capture_logs
@@ -9,7 +8,6 @@ from structlog.testing import capture_logs
 from agentnode import Rate
 from coord.client.owned.unowned import unowned_data
 from coord.client.tasks.task_types import type_warnings
-from coord.node.runtime.driver import Driver
 from tests.support.deployments import checked_cluster
 
 APP = """
@@ -106,13 +104,3 @@ async def test_an_edit_keeps_the_rate_that_an_operator_has_set(cluster, start):
     await cluster.client.limits.set("default/summarize", rate=Rate(3))
     await start(cluster, "app", "b")
     assert (await cluster.client.limits.get("default/summarize")).rate.count == 3
-
-
-async def test_level_9_stores_no_definitions(start, logs, monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    async with checked_cluster() as cluster:
-        await start(cluster, "legal", "a")
-        await start(cluster, "support", "b")
-        (one,) = await cluster.client.queues.task_types()
-        assert (one.workers, one.conflicts, warned(logs)) == (2, (), [])
-        assert len(cluster._server.state_machine.state.task_tables.declared.catalogs) == 1

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError
-from agentnode.errors import WorkerRefusedError
 from coord.client import (
     Client,
     CoordError,
@@ -18,7 +16,6 @@ from coord.client import (
     TaskSpec,
 )
 from coord.core.scheduling.versions import IDLE_VERSIONS_KEPT
-from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
 from tests.support.deployments import check_state, checked_cluster, release
 
@@ -249,15 +246,3 @@ async def test_a_version_covers_only_queues_that_its_declarer_may_use():
             assert await listed(cluster, "queues") == {"1": ("own",)}
             with pytest.raises(PermissionDeniedError):
                 await ann.deployments.set("1")
-
-
-async def test_versions_are_refused_below_level_8(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
-    with pytest.raises(WorkerRefusedError, match="rejected its version"):  # noqa: PT012
-        async with LocalCluster() as cluster:
-            for call in ONE.stamp.submit([]), ONE.flow.start(), cluster.client.deployments.set("1"):
-                with pytest.raises(CoordError) as caught:
-                    await call
-                assert caught.value.reason == "LEVEL_TOO_LOW"
-            cluster.work(ONE.agent)
-            await cluster.advance(1)

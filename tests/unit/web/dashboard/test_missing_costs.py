@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from typing import Any
 
 import pytest
 
 from coord.node.history.history import History
-from coord.node.rpc.server import Driver
 from tests.support.dashboard import dashboard
 from tests.unit.web.dashboard import test_mailbox_page as carts
 from tests.unit.web.dashboard import test_story as stories
@@ -34,22 +32,3 @@ async def test_a_slow_history_does_not_make_a_run_look_free(
         for page in await d.get("task", id=run.task_id), await d.get("mailbox", name="cart/ann"):
             assert "unavailable" in page.texts(".stat strong")
         assert (await d.get("task", id=run.task_id)).texts(".tree .cost")[0] == "unavailable"
-
-
-@pytest.mark.slow
-async def test_the_pages_before_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
-    async with dashboard() as d:
-        d.cluster.work(stories.agent)
-        d.cluster.work(carts.agent)
-        run = await stories.serial.submit("a")
-        await d.cluster.client.mailboxes.send("cart/ann", "tea")
-        for seconds in 5, 7_200:
-            await d.cluster.advance(seconds)
-            page = await d.get("task", id=run.task_id)
-            assert stories.outline(page) == ["serial", ".draft", "..ask"]
-            assert "unavailable" not in page.texts(".stat strong")
-            assert (await d.get(page.link("ask"))).texts(".message p") == [stories.HOSTILE]
-            assert (await d.get("mailbox", name="cart/ann")).texts(".message p") == ["tea"]
-        assert "level 9" in (await d.get("cost", status=409)).texts("main")[0]
-        await d.get("start", queue="q", type="serial", status=404)  # no type is declared yet
