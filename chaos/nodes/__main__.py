@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import threading
 import time
-from functools import partial
 from pathlib import Path
 
 from chaos.nodes.clocks import BentClock, BentEventLoop
@@ -13,11 +12,9 @@ from chaos.nodes.control import MachineFaults, add_note, read_faults, write_seen
 from chaos.nodes.disk import FaultyDisk
 from chaos.nodes.history import faulty_history
 from chaos.nodes.replay import prolonged_replay
-from chaos.nodes.values import FaultyStore
 from coord.node.config import load_config
 from coord.node.node import Hardware
 from coord.node.serve import run
-from coord.storage.values.node_store import NodeStore
 
 LOOK_EVERY_S = 0.01
 
@@ -69,13 +66,7 @@ def main(folder: Path) -> int:
     """Serve until told to stop. Return an exit code of `coord serve`."""
     steered = SteeredMachine(folder)
     now_ns = steered.monotonic.now_ns
-    machine = Hardware(
-        steered.disk,
-        now_ns,
-        steered.wall.now_ns,
-        lambda: now_ns() / 1e9,
-        partial(NodeStore, open_database=partial(FaultyStore, steered.disk)),
-    )
+    machine = Hardware(steered.disk, now_ns, steered.wall.now_ns, lambda: now_ns() / 1e9)
     with faulty_history(steered.disk), prolonged_replay(steered.is_replaying):
         return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
 

@@ -295,7 +295,6 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "chaos.nodes": (
         "chaos.nodes.replay",
         "coord.node.history",
-        "coord.storage.values",
         "coord.storage.wal",
         "coord.node",
         "coord.node.config",
