@@ -1,9 +1,7 @@
 """Adds the .proto files to the wheel. The rest of the package is declared in pyproject.toml."""
 
-import os
 import shutil
 import sys
-import warnings
 from pathlib import Path
 
 from setuptools import setup
@@ -24,6 +22,4 @@ class BuildWithProtos(build_py):
             shutil.copytree("proto", target, dirs_exist_ok=True)
 
 
-if os.environ.get("COORD_COMPILE") == "1":
-    warnings.warn("COORD_COMPILE=1 is ignored: the compiled core was removed", stacklevel=1)
 setup(cmdclass={"build_py": BuildWithProtos})

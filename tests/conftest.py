@@ -40,7 +40,6 @@ structlog.configure(**_LOGGING)
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     for name in ("resume", "skips", "selection", "changes", "groups", "durations"):
         pluginmanager.import_plugin(f"tests.support.suite.{name}")
-    parser.addoption("--share", metavar="COMMIT", help="deprecated, and has no effect")
     parser.addoption(
         "--rewrite",
         action="store_true",
@@ -120,11 +119,6 @@ def pytest_collection() -> Generator[None, object, object]:
     """Keep the garbage collector away from modules and test items, which live until the end."""
     with building():
         return (yield)
-
-
-def pytest_terminal_summary(terminalreporter, config):
-    if config.getoption("--share"):
-        terminalreporter.line("warning: --share is ignored: every run has all slow tests")
 
 
 @pytest.hookimpl(tryfirst=True)

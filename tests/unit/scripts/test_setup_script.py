@@ -90,24 +90,6 @@ def test_what_pip_said_is_shown_when_it_fails_and_nothing_counts_as_done(clone: 
     assert "setup: installing packages" in setup(clone).stderr
 
 
-@pytest.mark.parametrize("option", ["--compiled", "--pure"])
-def test_the_options_of_the_compiled_core_only_warn(clone: Path, option: str) -> None:
-    setup(clone)
-    done = setup(clone, option)
-    warning = f"setup: warning: {option} is ignored: the compiled core was removed\n"
-    assert (done.returncode, done.stderr) == (0, warning)
-
-
-def test_a_stale_compiled_core_is_deleted_without_reinstalling(clone: Path) -> None:
-    setup(clone)
-    (clone / "coord" / "core").mkdir(parents=True)
-    for name in ("coord_core__mypyc.abi3.so", "coord/core/machine.so", "coord/core/machine.py"):
-        (clone / name).touch()
-    assert setup(clone).stderr == "setup: deleting the compiled core of an earlier release\n"
-    assert not list(clone.rglob("*.so"))
-    assert (clone / "coord" / "core" / "machine.py").exists()
-
-
 def test_a_minimal_environment_is_completed_when_needed_and_never_reduced(clone: Path) -> None:
     assert "installing" in setup(clone, "--minimal").stderr
     assert setup(clone, "--minimal").stderr == ""
