@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import os
 import socket
-from typing import Any
 
 from agentnode import Agent, Context
 from bench.apps.agent_work import QUEUE, STEPS, think
 
 LINGER_S = 3.0
 
-_OPTIONS: dict[str, Any] = {"strict": True, "record_inputs": "BENCH_RECORD_INPUTS" in os.environ}
-# The SDK of an old checkout lacks these options.
-_KNOWN = _OPTIONS.keys() & inspect.signature(Agent).parameters.keys()
-agent = Agent(**{name: _OPTIONS[name] for name in _KNOWN})
+agent = Agent(strict=True, record_inputs="BENCH_RECORD_INPUTS" in os.environ)
 
 
 @agent.task(queue=QUEUE)

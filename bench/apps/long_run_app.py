@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import inspect
 import json
 import random
 import resource
@@ -19,7 +18,6 @@ from types import FrameType
 from typing import Any, ClassVar
 
 from agentnode import Agent, Context, Retry
-from agentnode.hosting import host
 
 _WORDS = [random.Random(n).randbytes(1 + n % 4).hex() for n in range(2_000)]
 _SDK = ("agentnode.", "coord.")
@@ -167,8 +165,7 @@ async def langgraph(ctx: Context) -> None:
 
     graph = StateGraph(MessagesState).add_sequence([tool, model]).add_edge(START, "tool")
     graph.add_conditional_edges("model", route)
-    has_option = "incremental" in inspect.signature(CoordSaver).parameters
-    saver = CoordSaver(incremental=True) if has_option else CoordSaver()
+    saver = CoordSaver(incremental=True)
     await run_graph(ctx, graph.compile(saver), {"messages": []}, config={"recursion_limit": 10**6})
 
 
@@ -198,7 +195,6 @@ def peak_mb() -> float:
 
 
 async def main(kind: str, turns: int) -> None:
-    host._TIMEOUTS["lease_ttl_ms"] = 600_000  # a replay of release 0.6.0 sends no heartbeats
     async with agent.serve() as client:
         count_writes(client)
         for Script.turns in 3, turns:

@@ -8,7 +8,6 @@ from typing import Any
 
 from bench.bounds.measure import RefusedError
 from bench.bounds.world import HOUR_MS, World
-from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.node.codec.row import Kind
@@ -33,7 +32,7 @@ class Claims:
     session of 0 is that of a client that offers nothing."""
 
     def __init__(self) -> None:
-        self._world = World(0, HIGHEST_LEVEL)
+        self._world = World(0)
 
     def set_limit(self, name: str, slots: int) -> None:
         self._do(SchedulingKind.SET_LIMIT, scheduling_pb2.SetLimitRequest(name=name, slots=slots))

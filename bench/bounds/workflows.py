@@ -7,10 +7,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from bench.bounds.world import HOUR_MS, World
-from coord.core.base.levels import WORKFLOW_LEVEL
 from coord.core.base.limits import LIMITS
-from coord.core.batch import Batch, Request
-from coord.core.cluster.commands import RaiseLevel
 from coord.node.codec.tasks.commands import TaskKind
 from coord.node.codec.workflows.commands import WorkflowKind
 from coord.pb import task_pb2, task_spec_pb2
@@ -23,18 +20,12 @@ def _task(queue: str) -> pb.TaskNode:
     return pb.TaskNode(task=task_spec_pb2.TaskSpec(queue=queue, type="t"))
 
 
-def _raise_level(world: World) -> None:
-    if world.machine.state.level < WORKFLOW_LEVEL:
-        world.machine.apply(Batch(1, 1, [Request(RaiseLevel(WORKFLOW_LEVEL))]))
-
-
 def _settle(world: World) -> None:
     while world.machine.has_chores:
         world.idle()
 
 
 def _define(world: World, name: str, nodes: list[pb.NodeSpec]) -> None:
-    _raise_level(world)
     _settle(world)
     definition = pb.WorkflowDefinition(name=name, nodes=nodes)
     world.run(WorkflowKind.PUT_DEFINITION, pb.PutDefinitionRequest(definition=definition))
@@ -53,7 +44,6 @@ def _claim(world: World, queue: str, count: int = 1) -> list[tuple[str, int]]:
 
 def put_definition(world: World, n: int) -> Any:
     """Return a definition with as many nodes and edges as it may have."""
-    _raise_level(world)
     nodes: list[pb.NodeSpec] = []
     for number in range(LIMITS.max_workflow_nodes):
         before = nodes[max(0, number - _EDGES_A_NODE) : number]

@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from coord.core.base.levels import BOUNDS_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.kv.writes import KvPut
@@ -35,14 +35,12 @@ class Measured:
 
 
 class World:
-    """A state machine at a feature level, with one session and `keys` keys that were each written
-    twice."""
+    """A state machine with one session, and `keys` keys that were each written twice."""
 
-    def __init__(self, keys: int, level: int = BOUNDS_LEVEL) -> None:
+    def __init__(self, keys: int) -> None:
         self.machine = Machine()
         self.sequence = 0
-        if level:
-            self._apply(Batch(1, 1, [Request(RaiseLevel(level))]))
+        self._apply(Batch(1, 1, [Request(RaiseLevel(HIGHEST_LEVEL))]))
         self.session_id = self.open_session()
         self.keys = keys
         for value in (b"v" * 50, b"w" * 50):

@@ -22,7 +22,7 @@ from typing import Any, Final
 from coord.core.attachments.commands import WriteBlob
 from coord.core.auth.tokens import CreateToken, RevokeCertificate
 from coord.core.auth.users import PutRole, PutUser
-from coord.core.base.levels import HIGHEST_LEVEL, QUOTAS_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -78,7 +78,7 @@ class Filler:
         self.machine = Machine(limits=_HIGH_LIMITS)
         self.inventory = Inventory()
         self.now_ms = 0
-        self.do(RaiseLevel(QUOTAS_LEVEL))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
         self.owner = self.open("owner")
         self.held: list[tuple[str, int]] = []  # tasks with their tokens
 
@@ -160,7 +160,6 @@ def _dead(filler: Filler, at: int) -> None:
 
 def _step(filler: Filler, at: int) -> None:
     if not at:
-        filler.do(RaiseLevel(HIGHEST_LEVEL))
         filler.submit(at)
         filler.held = filler.claim()
     items = [
@@ -176,8 +175,6 @@ def _step_key(line: int) -> str:
 
 
 def _waiting_run(filler: Filler, at: int) -> None:
-    if not at:
-        filler.do(RaiseLevel(HIGHEST_LEVEL))
     filler.submit(at)
     filler.held = filler.claim()
     for step, size in enumerate((400, 2_000) * 5):
@@ -197,7 +194,6 @@ def _sealed_run(filler: Filler, at: int) -> None:
 
 def _waiting_with_key(filler: Filler, at: int) -> None:
     if not at:
-        filler.do(RaiseLevel(HIGHEST_LEVEL))
         filler.do(SetLimit("l", slots=1, by="user"))
     specs = []
     for one in range(BATCH):
@@ -253,7 +249,6 @@ def _reply(filler: Filler, at: int) -> None:
 
 
 def _define(filler: Filler, name: str, *nodes: Node) -> None:
-    filler.do(RaiseLevel(HIGHEST_LEVEL))
     filler.do(PutDefinition(Definition(name, nodes), b"source", name))
 
 
@@ -282,8 +277,6 @@ def _each(make: Callable[[str, str], Command]) -> Callable[[Filler, int], None]:
     an owner that is the same for a whole batch."""
 
     def fill(filler: Filler, at: int) -> None:
-        if not at:
-            filler.do(RaiseLevel(HIGHEST_LEVEL))
         for reply in filler.do(*[make(f"name-{at}-{one}", f"owner-{at}") for one in range(BATCH)]):
             assert not isinstance(reply, Rejected), reply
 
@@ -291,13 +284,13 @@ def _each(make: Callable[[str, str], Command]) -> Callable[[Filler, int], None]:
 
 
 def _override(filler: Filler, at: int) -> None:
-    filler.do(RaiseLevel(HIGHEST_LEVEL), SetLimit(f"owner-{at}", budget=5, by="user"))
+    filler.do(SetLimit(f"owner-{at}", budget=5, by="user"))
     _each(lambda name, owner: SetKeyBudget(owner, name, 9))(filler, at)
 
 
 def _spent_key(filler: Filler, at: int) -> None:
     if not at:
-        filler.do(RaiseLevel(HIGHEST_LEVEL), SetLimit("l", budget=5, by="user"))
+        filler.do(SetLimit("l", budget=5, by="user"))
     labels = [{"user": f"user-{at}-{one}"} for one in range(BATCH)]
     specs = [TaskSpec("q", b"", needs=_LIMITED, labels=one, retention_ms=1) for one in labels]
     filler.do(SubmitTasks(specs))
@@ -306,7 +299,7 @@ def _spent_key(filler: Filler, at: int) -> None:
 
 
 def _token(filler: Filler, at: int) -> None:
-    filler.do(RaiseLevel(HIGHEST_LEVEL), PutUser(f"owner-{at}"))
+    filler.do(PutUser(f"owner-{at}"))
     _each(lambda _, owner: CreateToken(os.urandom(32), owner))(filler, at)
 
 

@@ -23,7 +23,6 @@ from agentnode import Agent
 async def double(number: int) -> int:
     return 2 * number
 """
-# This also runs against earlier releases, so it uses their import paths.
 _NODE: Final = """
 from coord.common.terminal.imports import without_collections
 

@@ -101,11 +101,6 @@ class Figures:
         found = {work.key: self.value(floor.NAME, work.label, floor.RATIO) for work in floor.WORKS}
         return {key: ratio for key, ratio in found.items() if ratio is not None}
 
-    def checkout(self, name: str) -> str | None:
-        """Return the label of the measured checkout whose directory's name ends with `name`."""
-        systems = (row.system for rows in self._rows.values() for row in rows)
-        return next((one for one in systems if one.endswith(name)), None)
-
     def peers(self) -> list[str]:
         """Return the other systems, in the order in which they were measured."""
         everybody = dict.fromkeys(row.system for rows in self._rows.values() for row in rows)

@@ -53,10 +53,9 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
-from bench.scenarios.concurrency import active_agents, deploy_check, steady, waiting_runs
+from bench.scenarios.concurrency import active_agents, deploy_check, steady
 from bench.scenarios.degraded import slow_leader
 from bench.scenarios.files import workspace
-from bench.scenarios.fleet import spread
 from bench.scenarios.frameworks import langgraph, one_file, typescript
 from bench.scenarios.keys import watches
 from bench.scenarios.messages import topics
@@ -115,11 +114,6 @@ MAILBOX_BYTES, MAILBOX_CPU = (*IDLE_MAILBOXES, "bytes_each"), (*IDLE_MAILBOXES, 
 LEASES = Headline("Lease grant + revoke, 32 callers", "leases", watches.GRANTS)
 WRITTEN = (steady.NAME, steady.MOST, "written_per_byte")
 MEMORY_SPREAD = (steady.NAME, steady.MOST, "memory_spread_percent")
-STEP_CPU = Headline("CPU per step at saturation", spread.NAME, spread.ONE, "total_us", less=True)
-LEADER_CPU = Headline(
-    "Leader's CPU per step, 64 workers", spread.NAME, spread.MANY, "leader_us", less=True
-)
-RESTART = Headline("Restart with waiting runs", waiting_runs.NAME, figure="restart_s", less=True)
 
 Measured = Callable[[Figures], float | None]
 
@@ -200,19 +194,6 @@ def _value(
         return figures.value(*place)
 
     return Claim(target, text, bound, unit, measured, at_most)
-
-
-def _of_release(headline: Headline, bound: float, release: str = "0.4.0") -> Claim:
-    """Return a claim about a figure as a multiple of that of the checkout whose name ends with
-    `release`. Without a label, the headline means the scenario's only row."""
-
-    def measured(figures: Figures) -> float | None:
-        checkout = figures.checkout(release)
-        ours, theirs = figures.of(headline), checkout and figures.of(headline, checkout)
-        return ours / theirs if ours is not None and theirs else None
-
-    text = f"{headline.title}: times {release}'s"
-    return Claim(0, text, bound, "x", measured, at_most=headline.less, peer=release)
 
 
 def _steady_delay(agents: int, percentile: str) -> Headline:
@@ -342,20 +323,12 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True).relaxed(2.3),  # 1.78 to 1.94
 }
 CLAIMS: tuple[Claim, ...] = (
-    _of_release(STEADY, 2),
     _ratio(0, STEADY, "restate", 2),
-    *[_of_release(_steady_delay(agents, "p50"), 0.5, "0.6.0") for agents in MODERATE_AGENTS],
     *[_ratio(0, _steady_delay(agents, "p99"), "restate", 1) for agents in MODERATE_AGENTS],
     # 4.3 to 4.7
     _value(0, "Steady state: bytes written per byte of outcome", WRITTEN, 4, "").relaxed(5.5),
     _value(0, "Steady state: change of memory in the last five minutes", MEMORY_SPREAD, 10, "%"),
     _never("Steady state: leader changes", steady.NAME, "leader_changes"),
-    _of_release(STEP_CPU, 0.65),
-    _of_release(LEADER_CPU, 0.5),
-    _of_release(RESTART, 0.5),
-    _of_release(AGENTS_SMALL, 0.95),
-    _of_release(AGENTS_LARGE, 0.95),
-    _of_release(AGENT_ALONE, 1.05),
     _ratio(0, ACTIVE, "restate", 5),
     *[
         _value(0, f"1,000 workers, leader killed: {what}", (*FLEET, figure), bound, unit)

@@ -49,9 +49,7 @@ class Load:
         client = self._to.client
         self._sessions = [await one.open_session() for one in (client, self._to.rival)]
         await client.history.configure(retention_ms=_HISTORY_RETENTION_MS)
-        # Older releases keep every queue.
-        if retain_queues := getattr(client.cluster, "set_idle_queue_retention", None):
-            await retain_queues(app.RETENTION_MS)
+        await client.cluster.set_idle_queue_retention(app.RETENTION_MS)
         await (await app.echo.submit("first")).result()
         self._loops = [asyncio.create_task(self._repeat(one)) for one in PERIODS_S]
         return {"product": str(_PRODUCT)}

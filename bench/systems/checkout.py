@@ -35,7 +35,6 @@ class CheckoutSystem(CoordSystem):
 
     operations = frozenset({"agent_run"})
     name = "checkout"
-    max_worker_slots = 1_000  # the limit of release 0.3.0
 
     def __init__(self, root: Path) -> None:
         super().__init__()

@@ -21,6 +21,7 @@ from coord.localcluster import LocalCluster, LocalClusterError, free_base_port
 
 WORKER_PROCESSES = 2
 WORKERS_START_S = 180.0
+_MAX_WORKER_SLOTS = 10_000
 
 
 class CoordSystem(System):
@@ -28,7 +29,6 @@ class CoordSystem(System):
     `secure` one has TLS and rules."""
 
     name = "coord"
-    max_worker_slots = 10_000
     operations = frozenset(
         {
             *("cycle", "fill", "put", "steady_put", "get", "unary_get", "txn", "lock", "lease"),
@@ -225,7 +225,7 @@ class CoordSystem(System):
                 raise BenchError(str(error)) from error
 
     def agent_worker_counts(self, slots: int, cores: int) -> range:
-        fewest = -(-slots // self.max_worker_slots)
+        fewest = -(-slots // _MAX_WORKER_SLOTS)
         return range(fewest, fewest + cores + 1)
 
 

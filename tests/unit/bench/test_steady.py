@@ -17,7 +17,6 @@ from bench.report.steady_plot import PANELS, over_time_svg
 from bench.report.targets import judge
 from bench.scenarios.concurrency import starved, steady
 from bench.scenarios.concurrency.active_agents import keeps_up
-from bench.scenarios.fleet import spread
 
 
 def window(minute, **figures):
@@ -87,27 +86,15 @@ def test_the_plot_has_a_curve_for_each_system_in_each_panel():
     assert over_time_svg("title", []) is None
 
 
-def test_targets_compare_with_the_release():
-    samples = [
-        Sample(steady.NAME, steady.MOST, "coord", 1, {"agents": 900}),
-        Sample(steady.NAME, steady.MOST, "coord in coord-0.4.0", 1, {"agents": 400}),
-        Sample(spread.NAME, spread.MANY, "coord", 1, {"leader_us": 600}),
-        Sample(spread.NAME, spread.MANY, "coord in coord-0.4.0", 1, {"leader_us": 1_000}),
-    ]
-    findings = judge(Figures(Results([], {}, samples=samples), ALL))
-    judged = [(one.measured, one.met) for one in findings if one.met is not None]
-    assert judged == [(2.25, True), (0.6, False)]
-
-
 def test_targets_compare_the_delay_under_a_moderate_load():
-    delays = {"coord": (100, 300), "coord in coord-0.6.0": (400, 500), "restate": (90, 150)}
+    delays = {"coord": (100, 300), "restate": (90, 150)}
     samples = [
         Sample(steady.NAME, "100 agents", system, 1, window(1, added_p50_ms=p50, added_p99_ms=p99))
         for system, (p50, p99) in delays.items()
     ]
     findings = judge(Figures(Results([], {}, samples=samples), ALL))
     judged = [(one.measured, one.met) for one in findings if one.met is not None]
-    assert judged == [(0.25, True), (0.5, False)]
+    assert judged == [(0.5, False)]
 
 
 def test_steal_and_idle_time_are_those_of_an_average_core(tmp_path):

@@ -1,4 +1,4 @@
-"""Bugs in backups that need a change in the world around them. Release 0.8.0 had most of them."""
+"""Bugs in backups that need a change in the world around them."""
 
 from __future__ import annotations
 
