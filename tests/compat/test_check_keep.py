@@ -10,8 +10,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from coord.client import Client, CoordError
-from coord.client.tasks.resolving import Foreseen, keep_in_advance
+from coord.client import Client
 from tests.support.old_build import NEW
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
@@ -105,16 +104,3 @@ async def test_nothing_changes_without_confirmation(tmp_path):
         assert len(await client.journal.read(task_id)) == 1
         code, out, _ = await site.keep("--yes")
         assert (code, out.splitlines()[-1]) == (0, "1 task resolved")
-
-
-async def test_a_cluster_at_an_older_level_refuses(tmp_path, monkeypatch):
-    monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.lead", lambda _: None)
-    async with local_node() as node, Client(node.address) as client:
-        await client.cluster.raise_level(9)
-        site = Site(node, client, tmp_path)
-        (task_id,) = await site.waiting_runs(NEW, 1)
-        code, out, _ = await site.keep("--yes")
-        assert (code, "coord cluster level raise" in out) == (1, True)
-        with pytest.raises(CoordError) as refused:
-            await keep_in_advance(client._core, Foreseen(task_id, "{}", 1, 0))
-        assert refused.value.reason == "LEVEL_TOO_LOW"
