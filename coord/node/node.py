@@ -13,7 +13,7 @@ import structlog
 
 from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
-from coord.core.base.levels import HIGHEST_LEVEL, STANDARD_CERTIFICATES_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
@@ -175,7 +175,7 @@ class Node:
                     server.state_machine.state, f"{serial:x}"
                 )
                 self.security.authority.is_upgraded = lambda: (
-                    server.state_machine.state.level >= STANDARD_CERTIFICATES_LEVEL
+                    server.state_machine.state.level >= LOWEST_LEVEL
                 )
             replicator = self._server.replicator
             replicator.on_fatal(self._on_fatal)

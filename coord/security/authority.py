@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from coord.common.records import dataclass
-from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, name_of_node
+from coord.security.identity import NODE_NAME, Holder, Identity, name_of_node
 
 AUTHORITY_DAYS: Final = 3650
 CERTIFICATE_DAYS: Final = 397
@@ -77,11 +77,10 @@ class Authority:
         hosts: Iterable[str] = (),
         *,
         days: int = CERTIFICATE_DAYS,
-        legacy: bool = False,
     ) -> Signed:
         """Return a new key and its certificate. `hosts`: names and addresses of a node."""
         key = ec.generate_private_key(ec.SECP256R1())
-        certificate = self.sign(identity, key.public_key(), hosts, days=days, legacy=legacy)
+        certificate = self.sign(identity, key.public_key(), hosts, days=days)
         return Signed(certificate, private_pem(key))
 
     def sign(
@@ -91,17 +90,13 @@ class Authority:
         hosts: Iterable[str] = (),
         *,
         days: int = CERTIFICATE_DAYS,
-        legacy: bool = False,
         now: dt.datetime | None = None,
     ) -> bytes:
-        """Return a certificate (PEM) for a public key. It does not outlive the authority. With
-        `legacy`, the certificate of a node has `PEER_USAGE`."""
+        """Return a certificate (PEM) for a public key. It does not outlive the authority."""
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
         names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(identity.uri)]
         if identity.holder is Holder.NODE:
             uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
-            if legacy:
-                uses.append(x509.ObjectIdentifier(PEER_USAGE))
             own = (NODE_NAME, name_of_node(identity.name))
             names += [_general(host) for host in dict.fromkeys((*own, *hosts))]
         certificate = (

@@ -10,10 +10,6 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
-PEER_USAGE: Final = "2.25.227539127432961038914839187433204179237"
-"""The legacy extended key usage, which nodes of release 0.2 require of each other. Go cannot parse
-a certificate that contains it, so it is issued only while such nodes may be members."""
-
 NODE_NAME: Final = "node.coord.internal"
 """The DNS name that every certificate of a node has."""
 

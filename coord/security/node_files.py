@@ -27,8 +27,9 @@ from coord.common.records import dataclass
 from coord.common.textfiles import read_pem
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
 from coord.security.chains import trust_path
-from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in
+from coord.security.identity import NODE_NAME, Holder, Identity, identity_in
 from coord.security.key_pairs import load_key_pair
+from coord.security.legacy_usage import has_legacy_usage
 from coord.security.private_files import exposure_advice, is_exposed
 from coord.security.tls_support import handshake_problem, path_problem
 
@@ -303,11 +304,6 @@ def _uses_of(certificate: x509.Certificate) -> frozenset[x509.ObjectIdentifier] 
 def _allows(certificate: x509.Certificate, use: x509.ObjectIdentifier) -> bool:
     uses = _uses_of(certificate)
     return uses is None or use in uses
-
-
-def has_legacy_usage(certificate: x509.Certificate) -> bool:
-    """Return whether nodes of release 0.2 accept a certificate. If so, Go programs do not."""
-    return x509.ObjectIdentifier(PEER_USAGE) in (_uses_of(certificate) or ())
 
 
 def is_node(certificate: x509.Certificate) -> bool:

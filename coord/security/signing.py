@@ -3,8 +3,7 @@
 With it, the node signs the certificates of nodes that join, and a new one for itself before its own
 expires. Without it, the node asks the leader for one.
 
-A node whose own certificate has the legacy key usage keeps issuing it for as long as nodes of
-release 0.2 may be members. After that, it replaces its certificate with one that Go can parse."""
+A certificate with the legacy key usage (`coord.security.legacy_usage`) is replaced early."""
 
 from __future__ import annotations
 
@@ -21,13 +20,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from coord.common.textfiles import read_pem
 from coord.security.authority import Authority
 from coord.security.identity import Holder, Identity
+from coord.security.legacy_usage import has_legacy_usage
 from coord.security.node_certificates import utc_now
 from coord.security.node_files import (
     AUTHORITY_KEY_FILE,
     CERTIFICATE_FILE,
     KEY_FILE,
     ROOTS_FILE,
-    has_legacy_usage,
     identity_of,
     is_tls_secret,
 )
@@ -85,7 +84,8 @@ class NodeAuthority:
     """The authority in the directory of a node's certificates. The files are read at each use, so
     they can be replaced. Every method may block for as long as the disk does.
 
-    The owner sets `is_upgraded`, which tells whether all members accept standard certificates."""
+    The owner sets `is_upgraded`, which reports whether the cluster has reached the lowest level
+    that a node serves. Until then, the files must stay usable by the build that wrote them."""
 
     def __init__(
         self, directory: Path, cluster_id: str, now: Callable[[], dt.datetime] = utc_now
@@ -110,25 +110,23 @@ class NodeAuthority:
     ) -> IssuedCertificate:
         """Return what a new node needs. Raises OSError and ValueError if this node cannot sign."""
         identity = Identity(self._cluster_id, Holder.NODE, node_id)
-        certificate = self._load().sign(
-            identity, key, hosts, legacy=self._needs_legacy(), now=self._now()
-        )
+        certificate = self._load().sign(identity, key, hosts, now=self._now())
         return IssuedCertificate(certificate + self._links(), self._read(ROOTS_FILE))
 
     def renew_own(self, now: dt.datetime) -> bool:
-        """Replace the certificate of this node if it expires soon or no longer needs its legacy key
-        usage. The key stays, so that the change is one file. Return whether there is a new one.
+        """Replace the certificate of this node if it expires soon or has the legacy key usage.
+        The key stays, so that the change is one file. Return whether there is a new one.
         Raises OSError and ValueError, also if ca.key is unusable and nothing is due yet."""
         if not self.can_sign():
             return False
-        authority, own, legacy = self._load(), self._own(), self._needs_legacy()
-        is_outdated = has_legacy_usage(own) and not legacy
+        authority, own = self._load(), self._own()
+        is_outdated = has_legacy_usage(own) and self.is_upgraded()
         if now < _renew_at(own) and not is_outdated:
             return False
         identity, key = identity_of(own), own.public_key()
         if identity is None or not isinstance(key, ec.EllipticCurvePublicKey):
             return False
-        fresh = authority.sign(identity, key, _hosts_of(own), legacy=legacy, now=self._now())
+        fresh = authority.sign(identity, key, _hosts_of(own), now=self._now())
         ends = x509.load_pem_x509_certificate(fresh).not_valid_after_utc
         if ends <= own.not_valid_after_utc and not is_outdated:
             return False  # the authority expires too: it has to be replaced
@@ -154,9 +152,6 @@ class NodeAuthority:
 
     def _own(self) -> x509.Certificate:
         return x509.load_pem_x509_certificate(self._read(CERTIFICATE_FILE))
-
-    def _needs_legacy(self) -> bool:
-        return has_legacy_usage(self._own()) and not self.is_upgraded()
 
     def _load(self) -> Authority:
         return Authority.load(self._read(ROOTS_FILE), self._read(AUTHORITY_KEY_FILE))

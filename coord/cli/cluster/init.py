@@ -97,8 +97,8 @@ def init(
         bool,
         typer.Option(
             "--drop-legacy-usage",
-            help="With --renew: issue certificates that Go programs accept. Upgrade all nodes to "
-            "0.3 first.",
+            help="Has no effect: every renewal issues certificates that Go programs accept.",
+            hidden=True,
         ),
     ] = False,
     days: DaysOption = None,
@@ -129,11 +129,7 @@ def init(
     if add is not None:
         setup.add(add)
     elif renew:
-        setup.renew(
-            drop_legacy_usage=drop_legacy_usage,
-            offline=offline_authority,
-            extra_hosts=extra_hosts or "",
-        )
+        setup.renew(offline=offline_authority, extra_hosts=extra_hosts or "")
     elif new_authority:
         setup.replace_authority(KEEP if keep_old is None else keep_old, offline=offline_authority)
     else:

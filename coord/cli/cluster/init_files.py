@@ -79,16 +79,12 @@ class Setup:
             files = _existing(self._directory, self._days).add(node)
         self._show(files, _how_to_add(files, node))
 
-    def renew(
-        self, *, drop_legacy_usage: bool = False, offline: bool = False, extra_hosts: str = ""
-    ) -> None:
+    def renew(self, *, offline: bool = False, extra_hosts: str = "") -> None:
         """Replace all certificates."""
         with _explained():
             files = _existing(self._directory, self._days)
             if extra_hosts:
                 files = files.with_extra_hosts(hosts_in(extra_hosts))
-            if drop_legacy_usage:
-                files = replace(files, legacy=False)
             if offline:
                 files = files.without_key_on_nodes()
             files.renew()
@@ -241,9 +237,6 @@ def _how_to_renew(files: ClusterFiles, what: str, withdrawn: bool) -> Iterator[s
     yield f"The administrator's credentials were also replaced: {files.credentials}"
     if (files.directory / "users").exists():
         yield f"So were the users' credentials in {files.directory / 'users'}."
-    if files.legacy:
-        yield "The certificates keep a key usage that 0.2 nodes require and Go programs reject."
-        yield "Once all nodes run 0.3 or later, renew with --renew --drop-legacy-usage."
 
 
 def _copy(files: ClusterFiles, node: NodePlan) -> str:

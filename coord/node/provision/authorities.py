@@ -66,11 +66,9 @@ class Trust:
         else:
             (folder / LINK).unlink(missing_ok=True)
 
-    def issue(
-        self, identity: Identity, hosts: tuple[str, ...], days: int, *, legacy: bool = False
-    ) -> Signed:
+    def issue(self, identity: Identity, hosts: tuple[str, ...], days: int) -> Signed:
         """Return a new key, and its certificate with the link behind it."""
-        signed = self.authority.issue(identity, hosts, days=days, legacy=legacy)
+        signed = self.authority.issue(identity, hosts, days=days)
         return Signed(signed.certificate + self.link, signed.key)
 
     def successor(self, cluster_id: str, keep: dt.timedelta) -> Trust:

@@ -43,7 +43,8 @@ ADMIN: Final = "admin"
 CREDENTIALS: Final = "admin.credentials"
 CERTIFICATE, PRIVATE_KEY = "node.crt", "node.key"
 _AUTHORITY, _USERS, _RECORD = "authority", "users", "cluster.json"
-_STANDARD: Final = "standard-certificates"  # a marker that directories of release 0.2 lack
+# Without this marker, `coord init` of the oldest supported release issues the legacy key usage.
+_STANDARD: Final = "standard-certificates"
 _STANDARD_NOTE: Final = b"Node certificates of this cluster do not need the legacy key usage.\n"
 _SUFFIX: Final = ".credentials"
 _TAKEN: Final = frozenset({_AUTHORITY, _USERS, _RECORD, CREDENTIALS})
@@ -55,13 +56,11 @@ _USER: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
 
 @dataclass(frozen=True, slots=True)
 class ClusterFiles:
-    """The files of a cluster. Use `create` or `open_files`. With `legacy`, new node certificates
-    have the key usage that nodes of release 0.2 require and that Go programs cannot parse."""
+    """The files of a cluster. Use `create` or `open_files`."""
 
     directory: Path
     plan: ClusterPlan
     days: int = CERTIFICATE_DAYS
-    legacy: bool = False
 
     @property
     def credentials(self) -> Path:
@@ -189,7 +188,7 @@ class ClusterFiles:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         identity = Identity(self.plan.cluster_id, Holder.NODE, node.node_id)
         hosts = (node.host, *self.plan.extra_hosts)
-        signed = trust.issue(identity, hosts, self.days, legacy=self.legacy)
+        signed = trust.issue(identity, hosts, self.days)
         replace_file(folder / ROOTS, trust.roots, PUBLIC)
         replace_file(folder / PRIVATE_KEY, signed.key)
         replace_file(folder / CERTIFICATE, signed.certificate, PUBLIC)
@@ -211,8 +210,7 @@ class ClusterFiles:
         )
 
     def _write_marker(self) -> None:
-        if not self.legacy:
-            replace_file(self.directory / _AUTHORITY / _STANDARD, _STANDARD_NOTE, PUBLIC)
+        replace_file(self.directory / _AUTHORITY / _STANDARD, _STANDARD_NOTE, PUBLIC)
 
     def _write_record(self) -> None:
         replace_file(self.directory / _RECORD, self.plan.as_json().encode(), PUBLIC)
@@ -240,12 +238,11 @@ def open_files(directory: Path, days: int = CERTIFICATE_DAYS) -> ClusterFiles | 
     ProvisionError."""
     path = directory / _RECORD
     try:
-        files = ClusterFiles(directory, plan_in(read_text(path)), days)
+        return ClusterFiles(directory, plan_in(read_text(path)), days)
     except FileNotFoundError, NotADirectoryError:
         return None
     except ValueError, KeyError, TypeError:
         raise ProvisionError(f"{path} was not created by this version of `coord init`") from None
-    return replace(files, legacy=not (directory / _AUTHORITY / _STANDARD).exists())
 
 
 def _check_names(nodes: Sequence[NodePlan]) -> None:
