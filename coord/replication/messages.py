@@ -28,14 +28,14 @@ behind          the last known run (known), for a node without data that counts 
                 low a number
 introduce       the question who the receiver is and what it knows: nonce
 introduction    nonce, incarnation, virgin, votes, founders, members_index, members, admits (the
-                receiver may follow; omitted by releases up to 0.8.0)
+                receiver may follow)
 snapshot_ack    index, snapshot_term, offset (how much the receiver has), done
 values_wanted   the request for the values of some keys: request (its number), keys
 values          the sender's copies of the first of them: request, keys, values (nil: no copy)
 history         a request for a page of the run history, or the page: request, reply, data
 vitals          the sender's measurements (see `raft.vitals`): wall_ms, sync_us (0: unknown),
                 reached and blocked (the nodes whose client ports it can and cannot connect to),
-                callers (the members that are connected to it; omitted by 0.8.0)
+                callers (the members that are connected to it)
 """
 
 from __future__ import annotations
@@ -207,6 +207,7 @@ FIELDS: Mapping[str, Mapping[str, _Check]] = {
         "sync_us": _is_number,
         "reached": _is_node_ids,
         "blocked": _is_node_ids,
+        "callers": _is_node_ids,
     },
     "behind": {"known": _is_number},
     "introduce": {"nonce": _is_number},
@@ -218,6 +219,7 @@ FIELDS: Mapping[str, Mapping[str, _Check]] = {
         "founders": _is_founders,
         "members_index": _is_number,
         "members": _is_members,
+        "admits": _is_flag,
     },
 }
 
@@ -229,7 +231,7 @@ def is_members(fields: object) -> TypeGuard[Message]:
     )
 
 
-# These fields may be missing, because peers of an older version do not send them.
+# These fields may be missing. Each has a default, or only enables an optimization.
 _OF_REPLIES: Mapping[str, _Check] = {
     "mark": _is_number,
     "promise_ms": _is_number,
@@ -241,8 +243,6 @@ _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
     "ack": _OF_REPLIES,
     "seen": {**_OF_REPLIES, "full": _is_flag},
     "pre_vote": {"condition": _is_condition},
-    "introduction": {"admits": _is_flag},
-    "vitals": {"callers": _is_node_ids},
 }
 
 

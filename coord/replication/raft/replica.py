@@ -198,7 +198,7 @@ class Replica:
         self.block_writes(self._log_block)
         self.vitals.tick(now)
         if not self.first_contact.is_complete:
-            self.first_contact.tick(now)
+            self.first_contact.tick()
         self.health.tick(now, self.may_apply)
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER

@@ -61,7 +61,7 @@ class ReplicaContext:
             engine_port,
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
-        self.vitals = Vitals(self.electorate, self.connected, self.levels, self.outbox, ports)
+        self.vitals = Vitals(self.electorate, self.connected, self.outbox, ports)
         self.health = Health(self.log, self.engine, self.vitals, settings)
         self.turns = SnapshotTurns(self_id, max(settings.heartbeat_s, settings.idle_heartbeat_s))
         self.account = LeaderAccount(

@@ -88,7 +88,7 @@ class Succession:
 
     def _measured_better(self, peers: set[str]) -> set[str]:
         """Return the peers that are known to do better. A good condition is not enough: a peer may
-        be only slightly faster, or run a release that does not measure itself."""
+        be only slightly faster, or have sent no recent measurements."""
         vitals, health = self._context.vitals, self._health
         if vitals.is_unreachable:
             return peers & vitals.reachable_peers()

@@ -148,7 +148,7 @@ class JoinProtocol:
 
     def _learn_founders(self, voter: Facts) -> None:
         """Take what this voter lacks from another one: the addresses of founders that are not in
-        its configuration, or the founders themselves if it joined under an older release."""
+        its configuration, or the founders themselves if its stored vote names none."""
         if voter.founders and not self._own.stored.founders:
             self._set(replace(self._own.stored, founders=voter.founders))
         self._context.count_by_founders(voter.membership)
@@ -228,7 +228,7 @@ class JoinProtocol:
             message["term"],
             founders,
             membership,
-            message.get("admits"),
+            message["admits"],
         )
         if self._own.votes:
             if facts.votes and peer_id in self._electorate.peers:

@@ -24,10 +24,6 @@ Catching up. The node may vote once its log durably holds everything up to a com
 leader sent after the admission, if the entry there is of that leader's own term. The log then holds
 everything that was committed with the lost acknowledgements (Raft section 5.4.3), and the node
 refuses every candidate of that term or an earlier one.
-
-A leader of release 0.8.0 or earlier admits nobody. While a voter runs such a release, the node
-follows once all other voters have answered, or a majority if it is a learner, in the highest term
-that they named. This is safe only while no change of members is under way.
 """
 
 from __future__ import annotations
@@ -45,7 +41,7 @@ class Facts:
     """The facts that a member reported about itself. They were durable when it reported them.
 
     `virgin`: the member has term 0, no vote and no log, or is restored and has taken no part
-    yet. `admits`: it leads, and admits this node; None if its release admits nobody."""
+    yet. `admits`: it leads, and admits this node."""
 
     incarnation: int
     virgin: bool
@@ -53,7 +49,7 @@ class Facts:
     term: int
     founders: Founders
     membership: Membership
-    admits: bool | None = False
+    admits: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,11 +164,11 @@ def _latest(known: Membership, answers: Mapping[str, Facts]) -> Membership:
     return known
 
 
-def _await_admission(self_id: str, latest: Membership, answers: Mapping[str, Facts]) -> Decision:
-    """Explain why no leader has admitted this node yet, or apply the rule of older releases."""
+def _await_admission(self_id: str, latest: Membership, answers: Mapping[str, Facts]) -> Wait:
+    """Explain why no leader has admitted this node yet."""
     peers = [peer for peer in latest.voters if peer != self_id]
     missing = ", ".join(peer for peer in peers if peer not in answers)
-    voting = [answers[peer] for peer in peers if peer in answers and answers[peer].votes]
+    voting = [peer for peer in peers if peer in answers and answers[peer].votes]
     quorum = len(latest.voters) // 2 + 1
     if len(voting) < quorum and missing:
         return Wait(
@@ -185,14 +181,7 @@ def _await_admission(self_id: str, latest: Membership, answers: Mapping[str, Fac
             "rest are also being admitted, or a majority of the nodes have lost their data; in "
             "that case, restore a data directory that was moved away, or see 'coord recover'"
         )
-    if all(facts.admits is not None for facts in voting):
-        return Wait("waiting to be admitted, which needs a leader that can commit a write")
-    if missing and self_id in latest.voters:
-        return Wait(
-            f"waiting for a response from {missing}: until all voters run release 0.9.0 or later, "
-            "a node without data can only rejoin once it has reached all of them"
-        )
-    return Follow(max(answers[peer].term for peer in peers if peer in answers))
+    return Wait("waiting to be admitted, which needs a leader that can commit a write")
 
 
 def _found(

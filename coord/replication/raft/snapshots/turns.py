@@ -59,7 +59,7 @@ class SnapshotTurns:
 
     def may_begin(self, now: float) -> bool:
         """Return whether this node is asking and has waited enough. No holder is named while
-        there is no leader, or by the leader of an older release."""
+        there is no leader."""
         if not self.is_asking:
             return False
         limit_s = MAX_WAIT_S if self.holder else self._silence_s

@@ -27,7 +27,6 @@ class MajorityClock:
         self._electorate = electorate
         self._real_now = real_now
         self._offsets_ms: dict[str, int] = {}
-        self._silent: set[str] = set()  # peers whose release does not report its time
         self._began_at = self._ticked_at = real_now()
         self._disputed_at: float | None = None
 
@@ -38,17 +37,11 @@ class MajorityClock:
         known_ms = self._offsets_ms.get(peer_id)
         if known_ms is None or not 0 < known_ms - offset_ms < _JITTER_MS:
             self._offsets_ms[peer_id] = offset_ms
-        self._silent.discard(peer_id)
         times = self._peer_times()
         if self._confirmed(own_ms, times) is not None:
             self._disputed_at = None
         elif self._disputed_at is None and self._has_heard_majority(times):
             self._disputed_at = now
-
-    def forget(self, peer_id: str) -> None:
-        """Stop waiting for the time of a peer that will not report it."""
-        self._offsets_ms.pop(peer_id, None)
-        self._silent.add(peer_id)
 
     def tick(self) -> None:
         """Start again after a long pause."""
@@ -111,8 +104,6 @@ class MajorityClock:
         far, quorum = [one for one in times if abs(one - own_ms) > MAX_SKEW_MS], electorate.quorum
         if len(times) - len(far) + electorate.votes >= quorum:
             return own_ms
-        if not far:  # old releases may complete the majority
-            return own_ms if self._has_heard_majority(times) else None
         far.sort()
         for first in range(len(far) - quorum + 1):
             if far[first + quorum - 1] - far[first] <= MAX_SKEW_MS:
@@ -120,9 +111,7 @@ class MajorityClock:
         return None
 
     def _has_heard_majority(self, times: list[int]) -> bool:
-        electorate = self._electorate
-        silent = self._silent.intersection(electorate.voting_peers)
-        return electorate.votes + len(times) + len(silent) >= electorate.quorum
+        return self._electorate.votes + len(times) >= self._electorate.quorum
 
     def _peer_times(self) -> list[int]:
         now, offsets = self._real_now(), self._offsets_ms

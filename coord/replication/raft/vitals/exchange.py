@@ -7,10 +7,8 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from coord.common.records import NamedTuple
-from coord.core.base.levels import VITALS_LEVEL
 from coord.replication.membership import Electorate
 from coord.replication.messages import Message
-from coord.replication.raft.levels import Levels
 from coord.replication.raft.outbox import Outbox
 from coord.replication.raft.replica_ports import ReplicaPorts
 from coord.replication.raft.vitals.clock import MajorityClock
@@ -22,13 +20,13 @@ _FRESH_S: Final = 3.0
 
 
 class Report(NamedTuple):
-    """The last `vitals` of a peer. `callers` is None if its release does not report them."""
+    """The last `vitals` of a peer."""
 
     heard_at: float
     sync_s: float
     reached: list[str]
     blocked: list[str]
-    callers: list[str] | None
+    callers: list[str]
 
 
 class _Probe(NamedTuple):
@@ -45,13 +43,11 @@ class Vitals:
         self,
         electorate: Electorate,
         connected: Collection[str],
-        levels: Levels,
         outbox: Outbox,
         ports: ReplicaPorts,
     ) -> None:
         self._electorate = electorate
         self._connected = connected
-        self._levels = levels
         self._outbox = outbox
         self._ports = ports
         self._reports: dict[str, Report] = {}
@@ -90,7 +86,7 @@ class Vitals:
             message["sync_us"] / 1e6,
             message["reached"],
             message["blocked"],
-            message.get("callers"),
+            message["callers"],
         )
 
     def fresh_reports(self) -> dict[str, Report]:
@@ -142,9 +138,6 @@ class Vitals:
         return [peer for peer, probe in probes if not probe.failures and probe.ended_at >= since]
 
     def _send(self, peer_id: str) -> None:
-        if not self._levels.supports(peer_id, VITALS_LEVEL):
-            self.clock.forget(peer_id)  # it may have been rolled back
-            return
         callers = self.callers()
         message = self._outbox.make(
             "vitals",
