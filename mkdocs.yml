@@ -19,20 +19,6 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# Former addresses. Each is a three-line page that links to the new place.
-not_in_nav: |
-  /guides/frameworks/model-clients.md
-  /internals/benchmarks.md
-  /internals/blobs.md
-  /internals/references.md
-  /internals/workspace-format.md
-  /operations/parked-runs.md
-  /operations/stored-data.md
-  /reference/bulk.md
-  /reference/coding-assistants.md
-  /reference/etcd-gateway.md
-  /reference/large-values.md
-
 nav:
   - Home: README.md
   - The store:

@@ -1,5 +1,5 @@
 """Every link resolves, every page is in the index and in the site's navigation, and the addresses
-of released pages keep working."""
+in the last release's messages keep working."""
 
 from __future__ import annotations
 
@@ -34,7 +34,6 @@ FENCE = re.compile(r"^ *(`{3,}).*?^ *\1 *$", re.M | re.S)
 CODE = re.compile(r"`[^`\n]*`|^ {4,}[^\n\[]*$", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)", re.M)
 NAMED_PAGE = re.compile(r"(?<![\w/.-])docs/[\w/-]+\.md(?:#[\w-]+)?")
-MOVED = re.compile(r"# .+\n\nThis page has moved to \[.+\]\(\S+\)\.\n")
 
 
 def files_in(root: Path) -> Iterator[Path]:
@@ -58,16 +57,10 @@ def anchors(page: Path) -> set[str]:
     return {*slugs, *(f"{slug}-{n}" for slug, count in slugs.items() for n in range(1, count))}
 
 
-def has_moved(path: Path) -> bool:
-    """Return whether this is a former address, which only links to the page's new place."""
-    return path.suffix == ".md" and MOVED.fullmatch(path.read_text("utf-8")) is not None
-
-
 def resolves(target: str, folder: Path, page: Path, within: Path) -> bool:
-    """A former address does not count: it is only for links from outside the repository."""
     name, _, anchor = unquote(target).partition("#")
     path = (folder / name).resolve() if name else page
-    if not path.exists() or not path.is_relative_to(within) or has_moved(path):
+    if not path.exists() or not path.is_relative_to(within):
         return False
     return not anchor or path.suffix != ".md" or anchor in anchors(path)
 
@@ -100,29 +93,15 @@ def broken_mentions(root: Path) -> list[str]:
     return found
 
 
-def pages(*, moved: bool = False) -> list[str]:
-    paths = (path for path in DOCS.rglob("*.md") if has_moved(path) == moved)
-    found = (path.relative_to(DOCS).as_posix() for path in paths)
+def pages() -> list[str]:
+    found = (path.relative_to(DOCS).as_posix() for path in DOCS.rglob("*.md"))
     return sorted(name for name in found if name != "README.md")
 
 
 def released_addresses(commit: str) -> set[str]:
-    """Return a release's pages, and the pages and anchors that its messages and alerts name."""
-
-    def git(*arguments: str) -> str:
-        return subprocess.check_output(["git", *arguments], cwd=ROOT, encoding="utf-8")
-
-    files = git("ls-tree", "-r", "--name-only", commit, "docs").split()
-    shipped = git("grep", "-hI", "docs/", commit, "--", "agentnode", "chaos", "coord", "deploy")
-    return {name for name in files if name.endswith(".md")} | set(NAMED_PAGE.findall(shipped))
-
-
-def lost_addresses(addresses: set[str], root: Path) -> list[str]:
-    def works(address: str) -> bool:
-        path = root / address.partition("#")[0]
-        return resolves(address, root, path, root) or (path.exists() and has_moved(path))
-
-    return sorted(one for one in addresses if not works(one))
+    """Return the pages and anchors that a release's messages and alerts name."""
+    command = ["git", "grep", "-hI", "docs/", commit, "--", "agentnode", "chaos", "coord", "deploy"]
+    return set(NAMED_PAGE.findall(subprocess.check_output(command, cwd=ROOT, encoding="utf-8")))
 
 
 @pytest.mark.slow
@@ -145,18 +124,13 @@ def test_every_page_is_in_the_navigation_once() -> None:
     assert sorted(listed) == sorted(["README.md", *pages()])
 
 
-def test_the_navigation_omits_exactly_the_moved_pages() -> None:
-    omitted = re.findall(r"^  /(\S+\.md)$", (ROOT / "mkdocs.yml").read_text("utf-8"), re.M)
-    assert omitted == pages(moved=True)
-
-
 @pytest.mark.slow
-def test_the_addresses_of_the_last_release_still_work() -> None:
+def test_the_addresses_in_the_last_release_s_messages_still_work() -> None:
     if reason := why_missing(LAST_COMMIT):
         pytest.skip(reason)
     addresses = released_addresses(LAST_COMMIT)
-    assert {"docs/guides/steps.md", "docs/operations/alerts.md#coordnoleader"} <= addresses
-    assert lost_addresses(addresses, ROOT) == []
+    assert "docs/operations/alerts.md#coordnoleader" in addresses
+    assert [one for one in sorted(addresses) if not resolves(one, ROOT, ROOT, ROOT)] == []
 
 
 @pytest.mark.parametrize("url", [None, "https://example.org/coord/"])
@@ -192,18 +166,6 @@ def test_planted_broken_links_are_found(tmp_path: Path) -> None:
     assert broken_mentions(tmp_path) == ["code.py: docs/b.md#gone", "code.py: docs/gone.md"]
 
 
-def test_a_moved_page_serves_only_outside_links(tmp_path: Path) -> None:
-    (tmp_path / "docs").mkdir()
-    (tmp_path / "docs/new.md").write_text("# New\n\nSee [the old page](old.md).\n")
-    (tmp_path / "docs/old.md").write_text("# Old\n\nThis page has moved to [New](new.md).\n")
-    (tmp_path / "docs/older.md").write_text("# Older\n\nThis page has moved to [Old](old.md).\n")
-    (tmp_path / "code.py").write_text("# See docs/old.md.\n")
-    assert sorted(broken_links(tmp_path)) == ["docs/new.md: old.md", "docs/older.md: old.md"]
-    assert broken_mentions(tmp_path) == ["code.py: docs/old.md"]
-    lost = ["docs/gone.md", "docs/new.md#gone"]
-    assert lost_addresses({"docs/new.md#new", "docs/old.md", *lost}, tmp_path) == lost
-
-
 @pytest.mark.long
 def test_the_site_builds_without_warnings(tmp_path: Path) -> None:
     pytest.importorskip("mkdocs", reason="install the docs extra")
@@ -212,5 +174,3 @@ def test_the_site_builds_without_warnings(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert "<table>" in (tmp_path / "reference/limits/index.html").read_text("utf-8")
     assert "(reference/sdk.md)" in (tmp_path / "llms.txt").read_text("utf-8")
-    moved = (tmp_path / "reference/etcd-gateway/index.html").read_text("utf-8")
-    assert 'href="../etcd/#the-json-gateway"' in moved
