@@ -35,6 +35,7 @@ from agentnode.replay.execution.unreadable import keep_fields, read_or_park
 from agentnode.replay.journal.call import Call, Kind, wait_of
 from agentnode.replay.journal.outcomes import stored
 from agentnode.replay.journal.slots import shortened
+from agentnode.replay.journal.stored_reasons import is_cancelled_by_parent
 from coord.client import (
     Client,
     CoordError,
@@ -46,9 +47,8 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.tasks.recovery.retrying import retry_child
-from coord.common.released_messages import ABANDONED, is_cancelled_by_parent
+from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
-from coord.core.base.levels import CHILDREN_LEVEL, DEEP_RETRIES_LEVEL, OUTLASTING_LEVEL
 
 R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
@@ -82,8 +82,7 @@ class ChildCall(Generic[R]):
     def make_locks_wait(self) -> None:
         """Make the locks around the calling code wait for the child. Call this before `start`."""
         locks = self._run.locks
-        if self._run.held.claim.feature_level >= OUTLASTING_LEVEL:
-            self._blocks = () if locks is None else locks.numbers_around()
+        self._blocks = () if locks is None else locks.numbers_around()
 
     async def start(self, origin: Origin) -> None:
         """Create the child, unless an earlier run has done so."""
@@ -91,11 +90,6 @@ class ChildCall(Generic[R]):
             raise InsideStepError(
                 f"{self.kind.name} cannot be a child of {origin.scope.call}, because a step cannot"
                 " suspend: use ctx.call and ctx.start in the handler, outside the step"
-            )
-        if self._run.held.claim.feature_level < CHILDREN_LEVEL:
-            raise PermanentError(
-                f"ctx.call and ctx.start need feature level {CHILDREN_LEVEL}, and the cluster is"
-                " below it: upgrade every node, then run `coord cluster level raise`"
             )
         await self._create(origin)
         if not self.kind.hedge_after_ms:  # two copies would say everything twice
@@ -186,7 +180,7 @@ class ChildCall(Generic[R]):
     def _drawing(self) -> Call:
         """Return the step that draws the child's token, in the form that the journal has, so that
         the child does not start again. That may be under an alias, or under the payload, by which
-        releases up to 0.7.0 identified a call with an `Iterable`."""
+        some stored journals identify a call with an `Iterable`."""
         kind, recorded = self.kind, self._run.history.identities
         for data in (kind.arguments, kind.payload) if self._run.held.claim.handover else ():
             for name in *kind.aliases, kind.name:
@@ -345,8 +339,7 @@ class ChildCall(Generic[R]):
         """Report a failure to the cluster, which retries the child if this task was retried since.
         Return whether it runs again. Of two hedged copies, one is enough."""
         run, child_id = self._run, self.ids[0]
-        is_offline = run.services.hold is not None
-        if run.held.claim.feature_level < DEEP_RETRIES_LEVEL or is_offline:
+        if run.services.hold is not None:  # an offline replay
             return False
         # An earlier attempt may have cancelled it on its way out, as `TaskGroup` does.
         cancelled = not self._calls["cancel"] and (

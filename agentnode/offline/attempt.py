@@ -18,14 +18,15 @@ from agentnode.handler.registry import Handler
 from agentnode.replay.choosing import dry_run_class, rule_set, shows_strict_rules
 from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.journal.call import Call
+from agentnode.replay.journal.exceptions import chain_of
 from agentnode.replay.journal.inputs.capture import input_of
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services
 from coord.client import Client, Credentials
 from coord.client.runs.recordings import Recording, RecordingError
+from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.read_only import on_refused_write
 from coord.common import clock
-from coord.common.released_messages import used_closed_client
 
 _EVER_MS: Final = 366 * 86_400_000
 _WRITES: Final = "the handler writes to the cluster outside a step, which a replay refuses"
@@ -96,7 +97,7 @@ async def attempt(
         held.drop_callbacks()
     if task.done():
         made.outcome = Stopped() if task.cancelled() else task.result()
-    if client is None and used_closed_client(getattr(made.outcome, "error", "")):
+    if client is None and _has_failed_on_client(made):
         made.obstacle = _READS
     if recording.lacks_baggage and handler.middleware:
         _blame_baggage(made)
@@ -114,6 +115,14 @@ def _new_run(
     strict = handler.strict if found is None else found
     rules = rule_set(strict, handler.source, handler.function)
     return dry_run_class(strict)(held, services, rules, recording, previews)
+
+
+def _has_failed_on_client(made: Attempt) -> bool:
+    """Return whether the handler has raised the closed client's error, or has wrapped it."""
+    error = made.run.raised.escaped
+    if error is None or not isinstance(made.outcome, Failed):
+        return False
+    return any(isinstance(one, ClientClosedError) for one in chain_of(error))
 
 
 def _blame_baggage(made: Attempt) -> None:

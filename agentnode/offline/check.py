@@ -25,7 +25,7 @@ from agentnode.releases.archive import UnusableError
 from agentnode.releases.preview import Fallbacks
 from agentnode.replay.choosing import shows_strict_rules
 from agentnode.replay.journal.lease_paths import portable
-from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState, UnimplementedError
+from coord.client import Client, NotFoundError, PermissionDeniedError, TaskState
 from coord.client.mailboxes.mailboxes import LIST_MAILBOXES
 from coord.client.paging import Pager
 from coord.client.runs.recordings import (
@@ -36,11 +36,9 @@ from coord.client.runs.recordings import (
     recording_of,
     unfinished_tasks,
 )
-from coord.client.tasks.convert import park_cause
-from coord.common import released_messages
 from coord.common.advice import cited
 from coord.common.causes import ReturnCause
-from coord.core.base.levels import STRICT_LEVEL
+from coord.common.released_messages import shown_reason
 from coord.pb.mailbox_pb2 import ListMailboxesRequest
 from coord.pb.task_pb2 import TaskInfo
 
@@ -218,12 +216,6 @@ class Check:
             else:
                 verb = "would" if one.is_certain else "may"
                 report.warnings.append(f"{one.place}: strict=True {verb} reject this: {one.text}")
-        with suppress(PermissionDeniedError, UnimplementedError):
-            if is_strict and (await self.client.cluster.level()).level < STRICT_LEVEL:
-                report.errors.append(
-                    f"strict=True needs feature level {STRICT_LEVEL}, so new runs would wait in"
-                    " their queues: upgrade every node, then run `coord cluster level raise`"
-                )
 
     async def _check_owners(self) -> bool:
         """Return whether a declaration may be moving to another queue."""
@@ -298,8 +290,8 @@ class Check:
         runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
-        elif park_cause(info) == ReturnCause.LOST_LOCK:
-            reason = released_messages.shown_reason(info.parked, ReturnCause.LOST_LOCK)
+        elif info.return_cause == ReturnCause.LOST_LOCK:
+            reason = shown_reason(info.parked, ReturnCause.LOST_LOCK)
             found = Preview("parked", reason)  # no code or release can continue it
             if self.keep:
                 self.report.excluded[info.task_id] = reason

@@ -15,7 +15,6 @@ from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
 from coord.client.runs.recordings import Recording
 from coord.client.tasks.parked import for_each
 from coord.client.tasks.resolving import Foreseen, change_in, foreseen, keep_in_advance
-from coord.core.base.levels import FORESEEN_LEVEL
 
 _MAX_CHANGES: Final = 16  # of one run
 
@@ -37,11 +36,6 @@ async def plan_for(
     """Return the decisions for a run that would be parked. A worker finds one change at a time, so
     the run is replayed again with each decision until it continues. Raises NotKeptError."""
     task_id, entries = recording.claim.task_id, recording.journal
-    if recording.claim.feature_level < FORESEEN_LEVEL:
-        raise NotKeptError(
-            f"deciding in advance needs feature level {FORESEEN_LEVEL}: upgrade every node and run"
-            " `coord cluster level raise`, or use `coord task resolve` once the run is parked"
-        )
     brief = [one._replace(outcome=b"", input=b"") for one in entries]
     notes: list[str] = []
     while found.verdict == "parked":

@@ -26,11 +26,11 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.diagnosis import error_texts
 from coord.client.workflows.definitions import AnyDefinition
 from coord.client.workflows.ending import check_handlers_finished, check_has_result
 from coord.client.workflows.waiting import Waiter, revision_of
 from coord.client.workflows.workflows import Workflows
-from coord.common import released_messages
 from coord.common.escapes import escape_text
 from coord.workflow.problems import did_you_mean
 
@@ -92,7 +92,7 @@ class WorkflowHandle(Generic[R]):
 
     async def _add_traceback(self, error: WorkflowFailedError) -> None:
         """A workflow's error has only the first line of its failed task's error."""
-        named = released_messages.failed_runs(error.message)
+        named = error_texts.failed_runs(error.message)
         if task_id := next((one for kind, one in named if kind == "task"), ""):
             with suppress(CoordError):  # the task may be purged, or hidden from this user
                 tasks = (await self._connections.client()).tasks

@@ -10,8 +10,8 @@ import asyncio
 import contextlib
 import hashlib
 import inspect
+import re
 from collections.abc import Mapping, Sequence
-from copy import deepcopy
 from math import inf
 from pathlib import PurePath
 from typing import Final
@@ -27,14 +27,11 @@ from coord.client import Client, InvalidArgumentError, NotFoundError, Permission
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
 from coord.common.records import dataclass
-from coord.common.released_messages import refused_type
-from coord.common.task_options.table import OPTIONS
 from coord.pb import task_type_pb2 as pb
 
 _RETRY_S: Final = 0.5
-_OLD_CLUSTER_S: Final = 5.0
 _REFUSED_S: Final = 60.0
-_OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
+_FIELD_OF_TYPE: Final = re.compile(r"types\[(\d+)\]")
 _MAX_DESCRIPTION_CHARS: Final = 4_000
 _MAX_PLACE_CHARS: Final = 200
 
@@ -50,8 +47,6 @@ class _Catalog:
     session_id: int = 0
     refusal: str = ""
     recheck_at_s: float = inf  # when the cluster may know of more conflicts
-    # The complete declaration, while `request` omits options that need a higher feature level.
-    postponed: pb.DeclareTaskTypesRequest | None = None
 
 
 class TypeDeclarer:
@@ -94,12 +89,8 @@ class TypeDeclarer:
             elif now_s() >= catalog.recheck_at_s:
                 reply = await declare_types(self._client._core, _short(catalog.request))
                 _note_conflicts(catalog, reply, now_s())
-            if catalog.postponed is not None:
-                await declare_types(self._client._core, catalog.postponed)
-                catalog.request, catalog.postponed = catalog.postponed, None
         except CoordError as error:
-            is_old = error.reason in _OLD_CLUSTER
-            if is_worth_repeating(error) and not is_old:
+            if is_worth_repeating(error):
                 return _RETRY_S
             if catalog.refusal != error.reason:
                 catalog.refusal = error.reason
@@ -108,7 +99,7 @@ class TypeDeclarer:
                     queue=catalog.request.queue,
                     error=str(error),
                 )
-            return _OLD_CLUSTER_S if is_old else _REFUSED_S
+            return _REFUSED_S
         return 0 if catalog.recheck_at_s == inf else max(1.0, catalog.recheck_at_s - now_s())
 
     async def _declare(self, catalog: _Catalog) -> pb.DeclareTaskTypesResponse:
@@ -125,9 +116,6 @@ class TypeDeclarer:
                 break
             except InvalidArgumentError as error:
                 if not _drop_refused(whole, error):
-                    raise
-            except CoordError as error:
-                if not _postpone_newer_options(catalog, error):
                     raise
         if reply.earlier_task_ids:
             log.warning(
@@ -187,8 +175,9 @@ def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> boo
     """Remove what the cluster has refused, so that the other types still get their options. Return
     whether anything was removed."""
     size = request.ByteSize()
-    if (position := refused_type(error.message)) is not None and len(request.types) > 1:
-        name = request.types.pop(position).name
+    refused = _FIELD_OF_TYPE.match(error.metadata.get("field", ""))
+    if refused and len(request.types) > 1:
+        name = request.types.pop(int(refused[1])).name
         log.warning("could not declare a task's options", type=name, error=str(error))
     elif error.reason == "TOO_LARGE":
         for one in request.types:
@@ -196,34 +185,6 @@ def _drop_refused(request: pb.DeclareTaskTypesRequest, error: CoordError) -> boo
         if request.ByteSize() < size:
             log.warning("task types are too large to include their schemas", queue=request.queue)
     return request.ByteSize() < size
-
-
-def _postpone_newer_options(catalog: _Catalog, error: CoordError) -> bool:
-    """Remove the options that need a higher feature level, so that the others apply until it is
-    raised. Return whether anything was removed."""
-    if error.reason != "LEVEL_TOO_LOW":
-        return False
-    request, level = catalog.request, int(error.metadata["level"])
-    newer = {one.name for one in OPTIONS if one.level > level}
-    found = [
-        (one, field.name)
-        for one in request.types
-        for field, _ in one.options.ListFields()
-        if field.name in newer
-    ]
-    if not found:
-        return False
-    catalog.postponed, catalog.refusal = deepcopy(request), error.reason
-    for one, option in found:
-        one.options.ClearField(option)
-    request.code = _hash(f"{request.code} at level {level}".encode())  # a separate declaration
-    log.warning(
-        "tasks submitted by name lack some options until you run `coord cluster level raise`",
-        queue=request.queue,
-        types=sorted({one.name for one, _ in found}),
-        options=sorted({option for _, option in found}),
-    )
-    return True
 
 
 def _drop_documentation(one: pb.TaskType) -> None:

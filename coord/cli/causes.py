@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from coord.cli.output import Lines
 from coord.client import Client, CoordError, Task, TaskState
 from coord.client.deployment_types import PINS_LABEL
+from coord.client.diagnosis import error_texts
 from coord.client.diagnosis.failures import (
     MAX_DEPTH,
     Failure,
@@ -28,7 +29,6 @@ from coord.client.tasks.parked import (
     is_resolvable,
     reason_text,
 )
-from coord.common import released_messages
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.causes import (
     NOT_CAUSED_BY_CODE,
@@ -81,7 +81,7 @@ async def _of_failure(client: Client, run: AnyRun, depth: int) -> Cause:
         advice += (
             f";\nonce it is parked for its lost lock, {in_quotes(command)} {RERUN_AFTER_LOST_LOCK}"
         )
-    is_of_command = released_messages.exception_types(failure.error) == ["CommandFailedError"]
+    is_of_command = error_texts.exception_types(failure.error) == ["CommandFailedError"]
     if failure.commands and not failure.outcome and is_of_command:
         advice += (
             ";\nif an earlier step is out of date, such as a clone, retry"

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from coord.client import legacy_notes
 from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
-from coord.common import released_messages
 
 HINT_MARK: Final = "\x1f"
 """Separates the key of an entry from the hint that a worker stores with it."""
@@ -22,7 +22,8 @@ OBSERVED_HINT: Final = "observed;"  # of a call that is recorded for readers, an
 OBSERVED_FAILURE_HINT: Final = f"{OBSERVED_HINT}failed;"  # its outcome is {"error": TEXT}
 ASIDE_KEY: Final = "about "
 """Begins the key of an *aside*, in which a worker says more about a call. An aside has the
-`OBSERVED_HINT`, so older workers ignore it and it does not count toward the journal's limits."""
+`OBSERVED_HINT`, so a replay does not take it for a call, and it does not count
+toward the journal's limits."""
 
 UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
 """Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
@@ -219,12 +220,12 @@ class RunChange(NamedTuple):
     @property
     def cause(self) -> str:
         """The code for `reason`."""
-        return str(released_messages.replay_cause(self.reason))
+        return str(legacy_notes.cause_in(self.reason))
 
     @property
     def differs_from(self) -> int:
         """The entry that recorded other data than a call has now, or 0."""
-        return released_messages.entry_with_other_data(self.reason)
+        return legacy_notes.entry_with_other_data(self.reason)
 
 
 class CodedChange(RunChange):

@@ -1,21 +1,16 @@
-"""The messages whose wording is part of a released protocol, and the only code that reads them.
+"""The sentences that their writers must keep, because they are stored and later recognized. Do not
+add a sentence: add a code.
 
-Up to 0.8.0, nodes, workers and clients recognized these sentences. So the sentences must not
-change, and stored data, older peers and clusters below CAUSES_LEVEL offer nothing else. Call a
-reader only where the code or field that replaces it is absent. Do not add a sentence: add a code.
-
-A journal also identifies an operator's `--keep` by the reason that it has answered. If you reword
-such a reason, runs that were kept park once more.
-
-State-machine rules call some readers, whose answers must therefore never change either."""
+A journal identifies an operator's `--keep` by the reason that it has answered. If you reword such a
+reason, runs that were kept park once more. State-machine rules read other reasons through
+`coord.core.base.legacy_messages`, and workers of the last release read those of a cancellation."""
 
 from __future__ import annotations
 
-import ast
 import re
 from typing import Final
 
-from coord.common.causes import NOT_CAUSED_BY_CODE, REPORTED, Lead, ReturnCause
+from coord.common.causes import NOT_CAUSED_BY_CODE, ReturnCause
 
 # ---- why a task was returned or parked
 
@@ -35,12 +30,13 @@ SKIPPED_DECISION: Final = "--keep never skips a decision"
 NOT_REPEATED: Final = " was not repeated by the rerun, so its outcome"
 ROLL_BACK: Final = "Roll back the code, library or setting, or guard the change with ctx.patched"
 
-_BEGINNINGS: Final = {
+# The causes that the reason of a replay stands for, if it is stored without a code.
+REPLAY_BEGINNINGS: Final = {
     LOST_LOCK: ReturnCause.LOST_LOCK,
     HANDLER_RAISES: ReturnCause.HANDLER_RAISES,
     UNREADABLE: ReturnCause.UNREADABLE_OUTCOME,
 }
-_PHRASES: Final = {
+REPLAY_PHRASES: Final = {
     f". {SKIPPED_DECISION}": ReturnCause.SKIPPED_DECISION,
     ". --keep does not ": ReturnCause.UNMATCHED_RECORD,
     f". {REPEATABLE}": ReturnCause.REPEATABLE_EFFECT,
@@ -52,136 +48,12 @@ _PHRASES: Final = {
 }
 
 
-def return_cause(reason: str) -> ReturnCause:
-    """Return the cause that the reason of a returned task stands for."""
-    if reason.startswith(CHANGED):
-        return replay_cause(reason.removeprefix(CHANGED))
-    if reason.startswith(FOREIGN):
-        return ReturnCause.FOREIGN_JOURNAL
-    if reason.startswith((STAYS, UNUSABLE)):
-        stays = reason.startswith(STAYS)
-        return ReturnCause.STAYS_ON_RELEASE if stays else ReturnCause.RELEASE_UNUSABLE
-    if re.match(r"its release \w+ cannot start: ", reason):
-        return ReturnCause.RELEASE_CANNOT_START
-    return ReturnCause.RESTARTED if reason == RESTARTED else ReturnCause.OTHER
-
-
-def replay_cause(reason: str) -> ReturnCause:
-    """Do the same for the reason in a parked run's note, which lacks the prefix `CHANGED`."""
-    found = [cause for start, cause in _BEGINNINGS.items() if reason.startswith(start)]
-    found += [cause for phrase, cause in _PHRASES.items() if phrase in reason]
-    return found[0] if found else ReturnCause.CHANGED_CODE
-
-
-def entry_with_other_data(reason: str) -> int:
-    """Return the entry that a note compares with the other data of a call, or 0."""
-    found = re.search(r" has (?:other data|another value).*? than in entry (\d+)", reason)
-    return int(found[1]) if found else 0
-
-
 def shown_reason(reason: str, cause: str) -> str:
     """Return why a task is parked, for people: without a prefix that would blame its code."""
     return reason.removeprefix(CHANGED) if cause in NOT_CAUSED_BY_CODE else reason
 
 
-def release_problem(reason: str) -> str:
-    """Return the problem in the reason for RELEASE_UNUSABLE."""
-    return reason.removeprefix(UNUSABLE)
-
-
-def split_advice(reason: str) -> tuple[str, str]:
-    """Return what stops a run, and the general advice at the end of its reason, or ""."""
-    obstacle, found, rest = reason.partition(f". {ROLL_BACK}")
-    return obstacle, found and ROLL_BACK + rest
-
-
-def has_waited(reason: str) -> bool:
-    """Return whether a handover follows a wait. Only journals of 0.2.0 do not show that."""
-    return reason == HAS_WAITED
-
-
-# ---- why a task failed or was cancelled
-
-SUPERSEDED: Final = "its agent has continued without it"
-_ERRORS: Final = {
-    r"attempt (timed out after \d+ ms|time-out of \d+ ms is over)": "ATTEMPT_TIMEOUT",
-    r"no progress for \d+ ms": "NO_PROGRESS",
-    r"total (timeout of \d+ ms exceeded|time-out of \d+ ms is over)": "TOTAL_TIMEOUT",
-    f"{SUPERSEDED}(, so .*)?": "AGENT_CONTINUED",
-}
-
-
-def error_cause(error: str) -> str:
-    """Return the cause of a task's last error, as far as a program ever acted on it."""
-    return next((cause for form, cause in _ERRORS.items() if re.fullmatch(form, error)), REPORTED)
-
-
-# ---- why a schedule is paused
-
-UNDECLARED: Final = "not declared by version "
-
-
-def retiring_version(pause: str) -> str | None:
-    """Return the version whose deploy has paused a schedule, or None if an operator has."""
-    return pause.removeprefix(UNDECLARED) if pause.startswith(UNDECLARED) else None
-
-
-# ---- what an explanation points to
-
-NEEDS_PINS: Final = "it needs a worker with --pin-releases"
-RETRY_LATEST: Final = "`coord task retry` with --latest"
-_QUOTED: Final = r"""('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
-_REMEDIES: Final = {
-    "Resume it with": "REDRIVE",
-    "--repeat-effects": "REDRIVE_MAILBOX",
-    RETRY_LATEST: "RETRY_LATEST",
-    NEEDS_PINS: "PIN_RELEASES",
-}
-_UNBLOCKING: Final = {
-    "the queue is resumed": "QUEUE_PAUSED",
-    "never": "QUEUE_BEING_DELETED",
-    f"a worker for queue {_QUOTED} connects": "NO_WORKERS",
-    f"a worker for queue {_QUOTED} stops draining": "PLACEMENT",
-}
-
-
-def lead_in(text: str) -> Lead:
-    """Return what the explanation of a task, a workflow or a workflow's node points to."""
-    task = re.search(r"(?:is held by|\(running:) (t\d+)|(t\d+) holds the concurrency key", text)
-    task = re.search(r"its child (t\d+) cannot start", text) or task
-    workflow = re.search(f"(?:held by workflow|waiting for workflow|including) {_QUOTED}", text)
-    signal = re.match(f"it is waiting for the signal {_QUOTED}", text)
-    moves = re.findall(rf"`coord deployment move \w+ NEW [^`]*`|{RETRY_LATEST}", text)
-    return Lead(
-        (task[1] or task[2]) if task else "",
-        _unquoted(workflow),
-        _unquoted(signal),
-        next((remedy for phrase, remedy in _REMEDIES.items() if phrase in text), ""),
-        moves[-1] if moves else "",
-    )
-
-
-def node_lead_in(reason: str) -> Lead:
-    """Do the same for a node's reason, which may be the explanation of its task."""
-    task = re.match(r"Task (t\d+): ", reason)
-    return Lead(task[1]) if task else lead_in(reason)._replace(task_id="")
-
-
-def blocker_reason(unblocks_when: str) -> str:
-    """Return the reason of a blocker, as far as a program ever acted on it."""
-    return next((one for form, one in _UNBLOCKING.items() if re.fullmatch(form, unblocks_when)), "")
-
-
-def _unquoted(found: re.Match[str] | None) -> str:
-    try:
-        return str(ast.literal_eval(found[1])) if found else ""
-    except SyntaxError, ValueError:
-        return ""
-
-
-# ---- messages that are still the only record of a fact
-# A handler's error is one text, and so are a heartbeat's `stop_error` and a recorded failure. The
-# runs that an error names are only candidates: callers check them against the state.
+# ---- why a task was cancelled, or has failed
 
 
 class _OwnReason(str):
@@ -190,21 +62,11 @@ class _OwnReason(str):
     __slots__ = ()
 
 
-STILL_RUNNING: Final = "still running: "
 ABANDONED: Final[str] = _OwnReason("its parent has cancelled the call")
+SUPERSEDED: Final = "its agent has continued without it"
+STILL_RUNNING: Final = "still running: "  # begins a heartbeat's `stop_error` that is no error
 DELETED: Final = "deleted with its queue"  # in every error that refuses a task a lost result
 ITEM_DELETED: Final = f"its item was {DELETED}"
-
-
-def running_work(stop_error: str) -> str | None:
-    """Return the work that delays a stop, or None if a `stop_error` is an error."""
-    return stop_error.removeprefix(STILL_RUNNING) if stop_error.startswith(STILL_RUNNING) else None
-
-
-def is_cancelled_by_parent(error: str, parent_id: str, *, is_workflow: bool) -> bool:
-    """Return whether a child was cancelled only because its parent no longer needed it."""
-    start = "cancelled: " if is_workflow else ""
-    return error in (start + ABANDONED, f"{start}its parent {parent_id} was cancelled")
 
 
 def as_free_text(reason: str) -> str:
@@ -215,35 +77,12 @@ def as_free_text(reason: str) -> str:
     return f'"{reason}"' if is_users and re.fullmatch(own, reason) else reason
 
 
-def lost_input(error: str) -> tuple[bool, bool]:
-    """Return whether a task may have failed for a deleted input, and whether for its item."""
-    return DELETED in error, ITEM_DELETED in error
+# ---- why a schedule is paused
+
+UNDECLARED: Final = "not declared by version "
 
 
-def failed_runs(error: str) -> list[tuple[str, str]]:
-    """Return the kind and the ID of each run whose failure an error reports."""
-    return re.findall(r"\b(task|workflow) (\S+) (?:is dead|is cancelled|did not complete)", error)
-
-
-def failed_receiver(error: str) -> str:
-    """Return the mailbox agent whose failure has ended a request, or ""."""
-    found = re.search(r"request to mailbox .+? failed, because task (t\d+) is ", error)
-    return found[1] if found else ""
-
-
-def exception_types(error: str) -> list[str]:
-    """Return the class of the exception that a Python worker reports, and those of its causes."""
-    return re.findall(r"(?m)^(?:Caused by: )?(\w+): ", error) if re.match(r"\w+: ", error) else []
-
-
-def is_final_failure(error: str, task_id: str) -> bool:
-    """Return whether a handler has answered a step's failure, so a plain retry replays it."""
-    return task_id in re.findall(r"`coord task retry (t\d+) --from", error)
-
-
-def used_closed_client(error: str) -> bool:
-    """Return whether a handler has failed on a closed client, even if it has wrapped that error."""
-    return "the client is closed" in error
+# ---- errors that have no field for this
 
 
 def is_unfinished_restore(message: str) -> bool:
@@ -254,9 +93,3 @@ def is_unfinished_restore(message: str) -> bool:
 def is_unknown_user(message: str) -> bool:
     """Return whether a login has failed for want of a user, although its proof was valid."""
     return "does not exist or is disabled" in message
-
-
-def refused_type(message: str) -> int | None:
-    """Return the position of the declaration for which DeclareTaskTypes was refused, if any."""
-    found = re.match(r"types\[(\d+)\]", message)
-    return int(found[1]) if found else None

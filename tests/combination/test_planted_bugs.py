@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from agentnode import days
-from coord.common import released_messages
+from coord.core.base import legacy_messages
 from coord.core.tasks.family import JobKind
 from tests.combination.catalog import LAWS
 from tests.combination.verdict import judge
@@ -62,7 +62,7 @@ BUGS = {
     "the_reason_for_a_cancellation_is_free_text": (
         "submit+cancel",
         "coord.core.tasks.queries.error_cause",
-        lambda original, task: released_messages.error_cause(task.last_error),
+        lambda original, task: legacy_messages.error_cause(task.last_error),
     ),
     "a_block_without_a_charge_pays_its_cost": (
         "submit+requests+crash",

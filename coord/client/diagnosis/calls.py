@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from coord.client.diagnosis import error_texts
 from coord.client.journal_types import (
     ACTED_ON,
     JournalEntry,
@@ -24,7 +25,6 @@ from coord.client.runs.entries import is_internal, note_of
 from coord.client.tasks.recovery.rewinding import can_retry_from, is_draw
 from coord.client.transport.errors import CoordError
 from coord.client.types import Task
-from coord.common import released_messages
 from coord.common.causes import REPORTED
 
 if TYPE_CHECKING:
@@ -92,7 +92,7 @@ async def fatal_outcome(
 ) -> JournalEntry | None:
     """Return the entry whose replay would probably end the task again. That is the last model call
     since the last wait, or else the last step that succeeded."""
-    types = released_messages.exception_types(task.last_error)
+    types = error_texts.exception_types(task.last_error)
     if not types or task.error_cause != REPORTED or any(map(_OF_OUTAGE.search, types)):
         return None  # the cluster has ended it, or something outside the handler has failed
     if failed is not None and not any(map(_OF_BAD_DATA.search, types)):

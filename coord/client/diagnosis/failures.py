@@ -9,6 +9,7 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from coord.client.diagnosis import error_texts
 from coord.client.diagnosis.calls import (
     children_acted_on,
     failed_call,
@@ -29,9 +30,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.client.workflow_types import NodeState, Workflow, WorkflowState
-from coord.common import released_messages
 from coord.common.advice import Option, command_line
-from coord.core.base.levels import DEEP_RETRIES_LEVEL
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -86,7 +85,7 @@ class Failure(NamedTuple):
     @property
     def has_unknown_effect(self) -> bool:
         """True if the run has died because an effect that is not repeatable has no outcome."""
-        return released_messages.exception_types(self.error) == ["UnfinishedSideEffectError"]
+        return error_texts.exception_types(self.error) == ["UnfinishedSideEffectError"]
 
     @property
     def error(self) -> str:
@@ -206,7 +205,7 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
 async def failed_receiver(client: Client, run: AnyRun) -> Task | None:
     """Return the mailbox agent whose failure has ended a task's request. It may have been retried
     since. A cancelled one is left out, because its successor may have replied."""
-    named = released_messages.failed_receiver(run.last_error) if isinstance(run, Task) else ""
+    named = error_texts.failed_receiver(run.last_error) if isinstance(run, Task) else ""
     if not named:
         return None
     with suppress(InvalidArgumentError):
@@ -262,12 +261,10 @@ async def _failed_children(client: Client, run: AnyRun) -> list[AnyRun]:
             errors = [one.reason for one in (await client.workflows.explain(id_of(run))).nodes]
         elif run.state is not WorkflowState.FAILED:
             return []
-        return await _own(
-            client, run, released_messages.failed_runs("\n".join([run.error, *errors]))
-        )
+        return await _own(client, run, error_texts.failed_runs("\n".join([run.error, *errors])))
     if run.state is not TaskState.DEAD or not run.relatives.child_count:
         return []
-    if named := await _own(client, run, released_messages.failed_runs(run.last_error)):
+    if named := await _own(client, run, error_texts.failed_runs(run.last_error)):
         return named
     ids = failed_children(await _journal(client, run))  # the handler has raised another error
     kinds = ["task" if _TASK_ID.fullmatch(one) else "workflow" for one in ids]
@@ -317,18 +314,18 @@ async def _journal(client: Client, task: Task) -> list[JournalEntry]:
     except CoordError as error:
         if error.retryable:
             raise
-        return []  # it was just purged, or the cluster is too old to have journals
+        return []  # it was just purged
 
 
 async def _with_calls(client: Client, failure: Failure, task: Task) -> Failure:
     entries = await _journal(client, task)
     failure = failure._replace(call=await failed_call(client, task, entries))
     outcome = failure.call
-    if failure.has_unknown_effect or released_messages.failed_receiver(task.last_error):
+    if failure.has_unknown_effect or error_texts.failed_receiver(task.last_error):
         return failure  # no outcome of this task is at fault
-    if not released_messages.is_final_failure(task.last_error, task.task_id):
+    if not error_texts.is_final_failure(task.last_error, task.task_id):
         outcome = await fatal_outcome(client, task, entries, failure.call)
-    if outcome is not None and len(failure.retried) == 1 and await _has_deep_retries(client):
+    if outcome is not None and len(failure.retried) == 1:
         with suppress(FailedPreconditionError, InvalidArgumentError):  # it cannot be discarded
             rerun = await client.tasks.preview_retry(task.task_id, outcome.number)
             paid = await paid_notice(client, rerun)
@@ -371,10 +368,8 @@ async def _runs_to_retry(
         if why.lead.remedy != "REDRIVE":
             return []
     below = [one for one in upward[:-1] if not is_node(one)]
-    if below and await _has_deep_retries(client):
-        # A retry does not undo the decision to cancel a child.
-        below = [one for one in below if str(one.state) == "cancelled" or one in acted_on]
-    return [*below, top]
+    # A retry reaches failed children, but does not undo a decision about a child.
+    return [*[one for one in below if str(one.state) == "cancelled" or one in acted_on], top]
 
 
 def is_node(run: AnyRun) -> bool:
@@ -397,10 +392,3 @@ def _moved_with(run: AnyRun, upward: Sequence[AnyRun]) -> Task | None:
 def _latest_command(run: AnyRun, upward: Sequence[AnyRun]) -> str:
     task = _moved_with(run, upward)
     return _retry_command(task, ("--latest", True)) if task else _retry_command(run)
-
-
-async def _has_deep_retries(client: Client) -> bool:
-    try:
-        return (await client.cluster.level()).level >= DEEP_RETRIES_LEVEL
-    except CoordError:  # the caller may not read the cluster's settings
-        return True

@@ -179,25 +179,8 @@ class _Mover:
 
     async def move(self, run: AnyRun, targets: dict[str, str]) -> None:
         scope = {f"{kind_of(run)}_id": id_of(run)}
-        for target, former in targets.items():
-            try:
-                await self._client.deployments._move(None, target=target, park=True, **scope)
-            except CoordError as error:
-                # An older node ignores `park`, and therefore misses the source.
-                if error.reason != "LEVEL_TOO_LOW" and error.metadata.get("field") != "source":
-                    raise
-                move = cited(
-                    "coord deployment move",
-                    former,
-                    target,
-                    ("--task" if isinstance(run, Task) else "--workflow", id_of(run)),
-                )
-                raise FailedPreconditionError(
-                    "--latest needs feature level 13 for a pinned run: upgrade every node, then run"
-                    f" `coord cluster level raise`. Until then, use {move} and"
-                    " a plain retry, which returns to the old code if the new code does not fit",
-                    "LEVEL_TOO_LOW",
-                ) from error
+        for target in targets:
+            await self._client.deployments._move(None, target=target, park=True, **scope)
 
     def _current(self, task: Task) -> str:
         """Return the release to which a task must move, or "" if a plain retry is enough."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, fields
 from operator import attrgetter
 from typing import Any, Protocol, TypeVar
@@ -17,9 +17,9 @@ from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
-from coord.common import released_messages
 from coord.common.advice import cited
-from coord.common.causes import Lead, ReturnCause
+from coord.common.causes import REPORTED, Lead
+from coord.common.released_messages import shown_reason
 from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
 from coord.pb import task_pb2 as pb
@@ -171,18 +171,9 @@ def task_from(info: pb.TaskInfo) -> Task:
         merged_into=info.merged_into,
         release=info.release,
         parked=info.parked,
-        return_cause=info.return_cause or (info.parked and park_cause(info)),
-        error_cause=info.error_cause
-        or (info.last_error and released_messages.error_cause(info.last_error)),
+        return_cause=info.return_cause,
+        error_cause=info.error_cause or (info.last_error and REPORTED),
     )
-
-
-def park_cause(info: pb.TaskInfo) -> str:
-    """Return the `ReturnCause` of a task, also if its node is too old to send one."""
-    if info.return_cause or not info.parked:
-        return info.return_cause
-    cause = released_messages.return_cause(info.parked)
-    return str(ReturnCause.PAYLOAD if cause is ReturnCause.OTHER else cause)
 
 
 def relatives_in(message: pb.TaskInfo | pb.ExplainTaskResponse) -> Relatives:
@@ -215,7 +206,7 @@ def result_of(task: Task) -> bytes:
 def with_parking(message: str, task: Task) -> str:
     """Put the obstacle and the remedy of a parked task before the message of a timeout."""
     remedy = f"{cited('coord task explain', task.task_id)} shows how to recover it"
-    reason = released_messages.shown_reason(task.parked, task.return_cause)
+    reason = shown_reason(task.parked, task.return_cause)
     obstacle = reason and f"task {task.task_id} is parked: {reason}. {remedy}; "
     return obstacle + message
 
@@ -227,7 +218,7 @@ def gang_of(task: pb.ClaimedTask | pb.TaskInfo) -> Gang | None:
 
 
 def lost_task(message: work_pb2.LeaseLost) -> LostTask:
-    cause = message.cause or (message.reason and released_messages.error_cause(message.reason))
+    cause = message.cause or (message.reason and REPORTED)
     return LostTask(
         message.task_id, message.fencing_token, TaskState(message.state), message.reason, cause
     )
@@ -239,22 +230,12 @@ def ending_task(message: work_pb2.LeaseEnding) -> EndingTask:
 
 def blockers(found: Iterable[scheduling_pb2.Blocker]) -> tuple[Blocker, ...]:
     return tuple(
-        Blocker(
-            one.kind,
-            one.name,
-            one.since_ms,
-            one.unblocks_when,
-            one.reason or released_messages.blocker_reason(one.unblocks_when),
-        )
-        for one in found
+        Blocker(one.kind, one.name, one.since_ms, one.unblocks_when, one.reason) for one in found
     )
 
 
-def lead_of(message: Any, read: Callable[[str], Lead], text: str) -> Lead:
-    """Return the lead of an explanation. An older node sends only the `text`."""
-    if not message.HasField("lead"):
-        return read(text)
-    return Lead(*[getattr(message.lead, name) for name in Lead._fields])
+def lead_from(message: scheduling_pb2.Lead) -> Lead:
+    return Lead(*[getattr(message, name) for name in Lead._fields])
 
 
 def item_results(reply: HasResults) -> list[ItemResult]:

@@ -26,8 +26,8 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.tasks.paid_steps import Payments, paid_text, paid_total
-from coord.common import released_messages
 from coord.common.causes import OF_REPLAY, ReturnCause, keeping_helps
+from coord.common.released_messages import shown_reason
 
 T = TypeVar("T")
 
@@ -93,7 +93,7 @@ async def count_parked(client: Client) -> ParkedCounts:
 
 def reason_text(task: Task) -> str:
     """Return why a task is parked, for people, or ""."""
-    return released_messages.shown_reason(task.parked, task.return_cause)
+    return shown_reason(task.parked, task.return_cause)
 
 
 def is_resolvable(task: Task) -> bool:

@@ -27,7 +27,7 @@ from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
     blockers,
-    lead_of,
+    lead_from,
     parent_message,
     relatives_in,
     result_of,
@@ -53,7 +53,6 @@ from coord.client.transport.errors import (
     CoordError,
     DeadlineError,
     PermissionDeniedError,
-    UnimplementedError,
 )
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
@@ -70,7 +69,7 @@ from coord.client.types import (
     takes_task_options,
 )
 from coord.client.values import data_of
-from coord.common.released_messages import as_free_text, lead_in
+from coord.common.released_messages import as_free_text
 from coord.common.tracing.active import active_tracer
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
@@ -349,11 +348,6 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             ),
         )
         reply = await self._core.read(LIST_TASKS, request, timeout_ms)
-        unclaimed = (one for one in reply.tasks if one.state != pb.TASK_STATE_CLAIMED)
-        is_unfiltered = parked and not all(one.parked for one in unclaimed)
-        is_unfiltered |= bool(release) and any(one.release != release for one in reply.tasks)
-        if is_unfiltered or not reply.HasField("next_task_id"):
-            raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
         return TaskPage(tuple(map(task_from, reply.tasks)), reply.next_task_id)
 
     async def wait(
@@ -574,7 +568,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
             workers=reply.workers,
             blocked_by=blockers(reply.blocked_by),
             relatives=relatives_in(reply),
-            lead=lead_of(reply, lead_in, reply.summary),
+            lead=lead_from(reply.lead),
         )
 
     async def _close(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from coord.client.deployment_types import AppVersion
-from coord.client.tasks.convert import lead_of
+from coord.client.tasks.convert import lead_from
 from coord.client.workflow_types import (
     Between,
     DefinitionInfo,
@@ -21,7 +21,6 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.common.released_messages import lead_in, node_lead_in
 from coord.pb import deployment_pb2
 from coord.pb import workflow_pb2 as pb
 
@@ -176,8 +175,8 @@ def explanation_from(reply: pb.ExplainWorkflowResponse) -> WorkflowExplanation:
         NodeReason(one.node, NodeState(one.state), one.reason, tuple(one.waits_for))
         for one in reply.nodes
     ]
-    lead = lead_of(reply, lead_in, reply.summary)
-    leads = {one.node: lead_of(one, node_lead_in, one.reason) for one in reversed(reply.nodes)}
+    lead = lead_from(reply.lead)
+    leads = {one.node: lead_from(one.lead) for one in reversed(reply.nodes)}
     return WorkflowExplanation(WorkflowState(reply.state), reply.summary, tuple(nodes), lead, leads)
 
 

@@ -9,13 +9,9 @@ from typing import Final
 from coord.common.advice import cited, command_line
 from coord.common.causes import NO_LEAD, NOT_CAUSED_BY_CODE, Lead, ReturnCause, remedy_for
 from coord.common.records import NamedTuple
-from coord.common.released_messages import (
-    NEEDS_PINS,
-    RETRY_LATEST,
-    shown_reason,
-    split_advice,
-)
+from coord.common.released_messages import shown_reason
 from coord.core.auth.grants import Grants
+from coord.core.base.legacy_messages import split_advice
 from coord.core.base.levels import LOST_LEASES_LEVEL, PARKING_MOVE_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -60,6 +56,7 @@ from coord.core.tasks.releases import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 
+RETRY_LATEST: Final = "`coord task retry` with --latest"
 _SHOWN_STUCK: Final = 5
 _SHOWN_AGENTS: Final = 3
 _MAX_ERROR_CHARS: Final = 200
@@ -264,7 +261,7 @@ def _release(state: State, task: Task, workers: list[int]) -> tuple[list[tuple[s
     is_unserved = workers and not any(releases.of_session(one, PINS_LABEL) for one in workers)
     needs, lead = "", NO_LEAD
     if is_unserved and not task.finished:
-        needs, lead = f", so {NEEDS_PINS}", Lead(remedy="PIN_RELEASES")
+        needs, lead = ", so it needs a worker with --pin-releases", Lead(remedy="PIN_RELEASES")
     if task.pin.target:
         return [
             ("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there{needs}")

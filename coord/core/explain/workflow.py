@@ -13,7 +13,6 @@ from coord.common.advice import cited, command_line
 from coord.common.causes import NO_LEAD, NOT_CAUSED_BY_CODE, Lead
 from coord.common.findings import unread_text
 from coord.common.records import NamedTuple
-from coord.common.released_messages import RETRY_LATEST
 from coord.core.auth.grants import Grants
 from coord.core.base.levels import PARKING_MOVE_LEVEL, RESUME_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
@@ -21,7 +20,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
 from coord.core.explain.blockers import ON_HOLD
 from coord.core.explain.limit_waits import OpenTakes, limit_waits
-from coord.core.explain.task import explain_task
+from coord.core.explain.task import RETRY_LATEST, explain_task
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State

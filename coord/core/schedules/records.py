@@ -8,8 +8,8 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
-from coord.common import released_messages
 from coord.common.records import NamedTuple, dataclass
+from coord.core.base import legacy_messages
 from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.refusal import Reason, Rejected
@@ -126,7 +126,7 @@ class Schedule:
     def retired_by(self) -> str | None:
         """The version whose deploy has paused it by not declaring it, if any."""
         if self.paused_by is None:
-            return released_messages.retiring_version(self.pause or "")
+            return legacy_messages.retiring_version(self.pause or "")
         return self.paused_by or None
 
     def start_ms(self, due_ms: int) -> int:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
-from coord.common import released_messages
 from coord.common.causes import REPORTED
+from coord.core.base import legacy_messages
 from coord.core.base.context import Context
 from coord.core.base.levels import CAUSES_LEVEL, EARLIER_ERROR_LEVEL, REASONS_LEVEL
 from coord.core.sessions.state import SessionEnd
@@ -137,7 +137,7 @@ def error_cause(task: Task) -> str:
     if task.cause is not None or not task.last_error:
         return task.last_error and REPORTED
     # Older levels stored these two only as sentences, which a user may also have written.
-    cause = released_messages.error_cause(task.last_error)
+    cause = legacy_messages.error_cause(task.last_error)
     if cause == Cause.TOTAL_TIMEOUT.name and task.options.total_timeout_ms and task.state is DEAD:
         return cause
     is_agent = any(name == MAILBOX_LABEL for name, _ in task.labels)
@@ -149,7 +149,7 @@ def last_return_cause(task: Task) -> str:
     last = task.last_attempt
     if last is None or not last.returned:
         return ""
-    return last.cause or released_messages.return_cause(last.returned)
+    return last.cause or legacy_messages.return_cause(last.returned)
 
 
 def _in_words(task: Task, sentences: dict[Cause, str]) -> str:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
-from coord.common import released_messages
 from coord.common.causes import OF_REPLAY, ReturnCause
+from coord.core.base import legacy_messages
 from coord.core.base.context import Context
 from coord.core.base.levels import CAUSES_LEVEL
 from coord.core.scheduling.lanes import SchedulingClass
@@ -27,13 +27,13 @@ def rejections_of(task: Task) -> Rejections | None:
 
 
 def note_return(ctx: Context, task: Task, reason: str, cause: str, *, parks: bool = False) -> None:
-    """Record why the holder of a task returns it. `task` comes from `edit`. Older workers, and
-    those in other languages, send only the reason."""
+    """Record why the holder of a task returns it. `task` comes from `edit`. A worker may send
+    only the reason."""
     assert task.lease is not None
     if ctx.level < CAUSES_LEVEL:
         cause = ""
     else:
-        cause = cause if cause in _CAUSES else released_messages.return_cause(reason)
+        cause = cause if cause in _CAUSES else legacy_messages.return_cause(reason)
         cause = _CAUSES[ReturnCause.OTHER if cause in OF_REPLAY and not parks else cause]
     task.given_back = GivenBack(task.lease.worker, reason, ctx.wall_ms, cause)
 
@@ -42,7 +42,7 @@ def return_cause(task: Task) -> str:
     """Return the `ReturnCause` of a task that was returned and not claimed since, or ""."""
     if task.given_back is None or task.finished:
         return ""
-    cause = task.given_back.cause or released_messages.return_cause(task.given_back.reason)
+    cause = task.given_back.cause or legacy_messages.return_cause(task.given_back.reason)
     return ReturnCause.PAYLOAD if cause == ReturnCause.OTHER and rejections_of(task) else cause
 
 

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.common import released_messages
 from coord.common.causes import ReturnCause
 from coord.common.records import NamedTuple
+from coord.core.base import legacy_messages
 from coord.core.base.levels import RELEASES_LEVEL
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
@@ -206,7 +206,7 @@ class Releases:
             is_bound = has_overlapped or self.worker_of(namespace, task.release) > 0
         is_unusable = last_return_cause(task) == ReturnCause.RELEASE_UNUSABLE
         if is_unusable and task.last_attempt and not (problem or task.is_behind):
-            problem = released_messages.release_problem(task.last_attempt.returned or "")
+            problem = legacy_messages.release_problem(task.last_attempt.returned or "")
         return Fallback(task.release, task.is_behind, problem, is_bound)
 
     def note_return(self, level: int, task: Task, cause: str) -> bool:

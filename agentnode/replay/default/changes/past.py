@@ -30,6 +30,7 @@ from agentnode.replay.default.changes.verifier import Role
 from agentnode.replay.default.hints import stable_part
 from agentnode.replay.default.program import Program
 from agentnode.replay.default.stamps import has_same_syntax
+from agentnode.replay.journal import stored_reasons
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import PATH_KEY, Aside, History
 from agentnode.replay.journal.marks import (
@@ -42,7 +43,6 @@ from agentnode.replay.journal.marks import (
 )
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
-from coord.common import released_messages
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
 _FORK_LABEL: Final = "forked_from"
@@ -262,7 +262,7 @@ class Past:
         elif left.wait_key and found is None and not left.wait_deadline_ms:  # a sleep has one
             self.pending.add(f"{Kind.WAIT} {shortened(left.wait_key)}")
         elif (
-            released_messages.has_waited(left.reason)
+            stored_reasons.has_waited(left.reason)
             and not (left.wait_key or self.pending)
             and self._has_unnamed_wait()
         ):

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from coord.common.released_messages import running_work
 from coord.core.base.context import Context
+from coord.core.base.legacy_messages import running_work
 from coord.core.base.levels import STOPPING_LEVEL
 from coord.core.locks.blocks import Stopping
 from coord.core.locks.of_runs import holds_lock

@@ -7,8 +7,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final
 
-from coord.common.released_messages import lost_input
 from coord.core.base.context import Context
+from coord.core.base.legacy_messages import lost_input
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.journal.state import EntryState
 from coord.core.tasks.records import Task
