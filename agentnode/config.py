@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Mapping
 from dataclasses import field
-from datetime import timedelta
-from typing import Any, TypeVar
 
 from agentnode.base.durations import to_ms
 from coord.common.records import dataclass
@@ -19,24 +16,7 @@ DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000
 DEFAULT_STOP_TIMEOUT_MS = 300_000
 
-_T = TypeVar("_T")
 
-
-def _fifth_argument_may_be_the_lease(config: type[_T]) -> type[_T]:
-    """Accept the positional order of release 0.1.0, which had no `resources`."""
-    init = config.__init__
-
-    @functools.wraps(init)
-    def either_order(self: _T, *args: Any, **options: Any) -> None:
-        if len(args) > 4 and isinstance(args[4], int | float | timedelta):
-            args = (*args[:4], options.pop("resources", {}), *args[4:])
-        init(self, *args, **options)
-
-    config.__init__ = either_order  # type: ignore[method-assign,assignment]
-    return config
-
-
-@_fifth_argument_may_be_the_lease
 @dataclass(frozen=True, slots=True)
 class WorkerConfig:
     """The queues that a worker serves, and its settings. Durations are milliseconds or a

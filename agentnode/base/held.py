@@ -19,7 +19,6 @@ from agentnode.base.work.activity import STOP_GRACE_S, Activity
 from agentnode.errors import TaskCancelledError
 from coord.common import clock
 from coord.common.records import dataclass
-from coord.core.base.levels import STOPPING_LEVEL
 
 if TYPE_CHECKING:
     from coord.client.transport.preconditions import Unchanged
@@ -209,8 +208,7 @@ class HeldTask:
         """Log that work has outlasted the wait for it, and leave that error for a heartbeat."""
         error = _UNSTOPPED.format(what=what, limit_s=self.activity.limit_s)
         get_logger("agentnode.worker").error("work did not stop", **self.log_fields, error=error)
-        if self.claim.feature_level >= STOPPING_LEVEL:
-            self.activity.stop_error = error
+        self.activity.stop_error = error
 
     def on_cancel(self, callback: Callable[[], object]) -> None:
         """Call `callback` when the handler is told to stop, or at once if that has happened

@@ -16,7 +16,6 @@ from agentnode.base.outage import outage_delay_ms
 from agentnode.base.ports import CoordError, LimitsApi, is_worth_repeating
 from agentnode.errors import Overloaded, ServiceFault, TaskCancelledError
 from coord.common import clock
-from coord.core.base.levels import BREAKER_REPORTS_LEVEL
 
 # The cluster answers after this time at the latest, so that a thread that waits notices a
 # cancellation.
@@ -44,12 +43,7 @@ class Use:
         while not held.cancelled.is_set():
             try:
                 if await self._limits.take(
-                    held.claim,
-                    name,
-                    self.cost,
-                    use=self.number,
-                    wait_ms=_WAIT_MS,
-                    itemized=held.spending.itemizes,
+                    held.claim, name, self.cost, use=self.number, wait_ms=_WAIT_MS, itemized=True
                 ):
                     return
             except CoordError as error:
@@ -117,7 +111,7 @@ class Use:
 
     async def _return(self) -> bool:
         held = self.held
-        charge = 0 if self._is_cost_waived and held.spending.is_reportable else None
+        charge = 0 if self._is_cost_waived else None
         while not held.lost and clock.now_s() < held.lease_expires:
             try:
                 await self._limits.give_back(
@@ -152,10 +146,9 @@ def enclosing_uses(held: HeldTask) -> list[int]:
 async def report_failure(limits: LimitsApi, held: HeldTask, uses: Sequence[int]) -> None:
     """Count a failure that is going to be retried, for the breakers of the task's limits and of
     these blocks. A report that gets lost is not repeated."""
-    if held.claim.feature_level >= BREAKER_REPORTS_LEVEL:
-        with suppress(CoordError):
-            for use in (0, *uses):
-                await limits.give_back(held.claim, "", use=use, succeeded=False, charge=None)
+    with suppress(CoordError):
+        for use in (0, *uses):
+            await limits.give_back(held.claim, "", use=use, succeeded=False, charge=None)
 
 
 async def withdraw_request(limits: LimitsApi, held: HeldTask, name: str) -> None:

@@ -81,8 +81,6 @@ class KeyValue(Protocol):
 
     @property
     def value(self) -> bytes: ...
-    @property
-    def mod_revision(self) -> int: ...
 
 
 class HeldTasksApi(Protocol):
@@ -93,12 +91,7 @@ class HeldTasksApi(Protocol):
     ) -> Sequence[ItemResult]: ...
 
     async def complete(
-        self,
-        task: ClaimedTask,
-        result: bytes,
-        *,
-        charges: Mapping[str, int] | None = None,
-        commit: Commit | None = None,
+        self, task: ClaimedTask, result: bytes, *, commit: Commit | None = None
     ) -> object: ...
 
     async def fail(
@@ -278,8 +271,6 @@ class KvApi(Protocol):
     """The part of `Client.kv` that `agentnode.replay.journal.legacy_effects` uses."""
 
     async def get(self, key: str) -> KeyValue | None: ...
-
-    async def compare_and_set(self, key: str, expected_mod_revision: int, value: bytes) -> bool: ...
 
     async def delete(self, key: str) -> object: ...
 

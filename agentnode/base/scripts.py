@@ -1,8 +1,8 @@
 """Finds a recorded class whose file now has another module name.
 
 The same file is `__main__` under `python`, `__mp_main__` in a spawned process, and `app` or
-`package.app` in a worker. Records keep the name under which they were written, so that older
-workers can still read them. Some of coord's own modules have also moved between releases."""
+`package.app` in a worker. Records keep the name under which they were written.
+Some of coord's own modules have also moved between releases."""
 
 from __future__ import annotations
 

@@ -10,14 +10,12 @@ earlier calls, so the cluster can tell them from the handler's other charges."""
 from __future__ import annotations
 
 import threading
-from collections import Counter
 from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Final, Protocol
 
 from agentnode.base.model_calls import Call, PendingCalls, billed_charges
 from agentnode.base.ports import Charges, ClaimedTask
-from coord.core.base.levels import CHARGES_LEVEL, ITEMIZED_USES_LEVEL, MODEL_REQUESTS_LEVEL
 
 BUDGET: Final = "/budget"
 """The end of the name of a limit that holds the budget of a workflow."""
@@ -71,21 +69,6 @@ class Spending:
         self._paid_version = 0
 
     @property
-    def follows_requests(self) -> bool:
-        """True if the cluster takes the starts of model requests, and the ends of unbilled ones."""
-        return self._claim.feature_level >= MODEL_REQUESTS_LEVEL
-
-    @property
-    def itemizes(self) -> bool:
-        """True if the cluster charges each open block that is not reported as paid."""
-        return self._claim.feature_level >= ITEMIZED_USES_LEVEL
-
-    @property
-    def is_reportable(self) -> bool:
-        """True if the cluster takes reports."""
-        return self._claim.feature_level >= CHARGES_LEVEL
-
-    @property
     def is_unreported(self) -> bool:
         """True while the totals have changed since the last report, or model calls are pending."""
         if self._blocks:
@@ -109,9 +92,8 @@ class Spending:
 
     def open_block(self, number: int, block: Block) -> None:
         """Have reports say whether a block has paid, until `close_block`."""
-        if self.itemizes:
-            with self._lock:
-                self._blocks[number] = block
+        with self._lock:
+            self._blocks[number] = block
 
     def close_block(self, number: int) -> None:
         """Leave a block that the cluster has settled out of further reports."""
@@ -179,7 +161,7 @@ class Spending:
             self.version += 1
 
     def _queue(self, call: Call) -> bool:
-        if not self.is_reportable:
+        if self._claim.task_id == "local":  # a direct call reports nothing
             return True
         self._pending = self._pending or PendingCalls()
         return self._pending.add(call)
@@ -230,15 +212,6 @@ class Spending:
             for call in own.calls
         ]
         return Charges(new, replayed, calls, own.paid_uses, own.paid_uses_version)
-
-    def with_outcome(self) -> dict[str, int] | None:
-        """Return the charges that go with the outcome, for a cluster that takes no reports."""
-        if self.is_reportable or not self.version:
-            return None
-        report = self.report()
-        totals = Counter(report.new)
-        totals.update(report.replayed)
-        return dict(totals)
 
     @property
     def _continues_from_checkpoint(self) -> bool:

@@ -49,7 +49,6 @@ from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
 from coord.client.journal_types import ASIDE_KEY
-from coord.core.base.levels import FULL_PAUSE_LEVEL
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -164,11 +163,6 @@ def is_recording(ctx: BaseContext) -> bool:
     return ctx._run.is_recording
 
 
-def has_level(ctx: BaseContext, level: int) -> bool:
-    """Return whether the cluster has a feature level. A direct call of the handler needs none."""
-    return ctx._held.claim.feature_level >= level or ctx._held.claim.task_id == "local"
-
-
 def note_framework(ctx: BaseContext, *packages: str) -> None:
     """Declare that these packages await events only from their own tasks. A strict run that they
     cannot continue then parks immediately, rather than after several replays have waited."""
@@ -179,7 +173,7 @@ def note_framework(ctx: BaseContext, *packages: str) -> None:
 def should_end_for_pause(ctx: BaseContext, step: Scope | None) -> bool:
     """Return whether a step that a framework can continue in another step should end now. That is
     pointless inside an outer step, which must finish."""
-    if step is None or not (ctx._held.is_paused and has_level(ctx, FULL_PAUSE_LEVEL)):
+    if step is None or not ctx._held.is_paused:
         return False
     return step.outer is None or not step.outer.running
 

@@ -37,7 +37,6 @@ from agentnode.replay.journal.store import insist
 from coord.client import InvalidArgumentError
 from coord.client.journal_types import JournalCall
 from coord.client.tasks.approvals import ApprovalCalls
-from coord.core.base.levels import APPROVALS_LEVEL
 
 _REASON_CHARS: Final = 2_000  # that a chat shows
 _STALE: Final = (
@@ -52,16 +51,10 @@ class Approval:
     yields."""
 
     def __init__(self, run: Run, on_loop: OnLoop | None = None) -> None:
-        claim = run.held.claim
-        if claim.task_id == "local":
+        if run.held.claim.task_id == "local":
             raise RuntimeError(
                 "ctx.approve needs a worker, but this function was called directly: submit it as a"
                 " task (coord.testing.LocalCluster runs tasks in tests)"
-            )
-        if claim.feature_level < APPROVALS_LEVEL:
-            raise PermanentError(
-                f"ctx.approve needs feature level {APPROVALS_LEVEL}, and the cluster is below it:"
-                " upgrade every node, run `coord cluster level raise`, and retry the task"
             )
         self._run, self._on_loop = run, on_loop
         self._origin = run.origin()

@@ -41,7 +41,6 @@ from agentnode.replay.journal.outcomes import MISMATCH, require_schema
 from agentnode.replay.journal.reads import SKIPPED_EFFECT
 from agentnode.replay.journal.store import insist
 from coord.client import ClusterStatus
-from coord.core.base.levels import WAITS_LEVEL
 
 
 def atomic_step(
@@ -183,11 +182,6 @@ class Execution:
             raise PermanentError(
                 "a hedged task cannot make a transaction, because its second copy would repeat it:"
                 " remove hedge_after_ms, or move the transaction to the parent"
-            )
-        if self.claim.feature_level < WAITS_LEVEL and self.claim.task_id != "local":
-            raise PermanentError(
-                f"a transaction needs feature level {WAITS_LEVEL}, or a deploy could repeat it:"
-                " upgrade every node, run `coord cluster level raise`, and retry the task"
             )
         if run.reads is not None:
             run.doubt("cached effect", f"{call} {SKIPPED_EFFECT}")

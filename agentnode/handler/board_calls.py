@@ -47,7 +47,6 @@ from coord.client.boards.values import (
     type_like,
 )
 from coord.client.journal_types import JournalCall
-from coord.core.base.levels import BOARDS_LEVEL
 
 T = TypeVar("T")
 
@@ -286,11 +285,6 @@ class BoardCalls:
             raise NotConnectedError(
                 "ctx.board needs a worker, but this function was called directly: submit it as a"
                 " task (coord.testing.LocalCluster runs tasks in tests)"
-            )
-        if held.claim.feature_level < BOARDS_LEVEL:
-            raise PermanentError(
-                f"ctx.board needs feature level {BOARDS_LEVEL}, and the cluster is below it:"
-                " upgrade every node, then run `coord cluster level raise`"
             )
         boards = self._run.services.client().boards
         workflow_id = self._workflow_id or held.workflow_id

@@ -126,7 +126,7 @@ def _is_urgent(held: HeldTask) -> bool:
 
 
 def _is_due(held: HeldTask) -> bool:
-    return held.spending.is_unreported and held.spending.is_reportable
+    return held.spending.is_unreported
 
 
 def warn_uncounted(held: HeldTask, limit: str) -> None:

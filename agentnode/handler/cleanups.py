@@ -9,7 +9,6 @@ from agentnode.handler.child_calls import ChildCall
 from agentnode.handler.child_kinds import ChildTask
 from agentnode.replay.execution.branches import Origin
 from coord.client import Parent
-from coord.core.base.levels import CONTROLS_LEVEL
 
 
 class Cleanup(ChildCall[Any]):
@@ -33,11 +32,6 @@ class Cleanup(ChildCall[Any]):
             raise NotConnectedError(
                 "ctx.on_exit needs a cluster, but this function was called directly: submit it as a"
                 " task (coord.testing.LocalCluster runs tasks in tests)"
-            )
-        if held.claim.feature_level < CONTROLS_LEVEL:
-            raise PermanentError(
-                f"ctx.on_exit needs feature level {CONTROLS_LEVEL}, and the cluster is below it:"
-                " upgrade every node, then run `coord cluster level raise`"
             )
         await self._create(origin)
 

@@ -231,7 +231,7 @@ def _encode(replaces: bool, deliveries: list[Delivery]) -> bytes:
 
 
 def _decode(outcome: bytes) -> tuple[bool, list[Delivery], list[str]]:
-    """The values are followed by the fetch's checkpoint mark and site, except in release 0.4.0."""
+    """The values are followed by the fetch's checkpoint mark and site, except in older journals."""
     data = io.BytesIO(outcome)
     replaces, rows = json.loads(data.readline()[1:])
     found = [Delivery(**{**row, "value": data.read(row["value"])}) for row in rows]

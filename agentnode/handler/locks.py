@@ -25,7 +25,6 @@ from coord.client import Fence, InvalidArgumentError, LockNotAcquiredError
 from coord.client.journal_types import JournalCall
 from coord.client.primitives.grants import not_acquired
 from coord.client.primitives.run_locks import enter_lock
-from coord.core.base.levels import RUN_LOCKS_LEVEL
 
 _MAX_NAME_BYTES: Final = 256
 _OUTSIDE_A_STEP: Final = (
@@ -222,16 +221,10 @@ class BlockingLockBlock(_LockBlock):
 
 
 def _check_cluster(run: Run) -> None:
-    claim = run.held.claim
-    if claim.task_id == "local":
+    if run.held.claim.task_id == "local":
         raise NotConnectedError(
             "ctx.lock needs a worker, but this function was called directly: submit it as a task"
             " (coord.testing.LocalCluster runs tasks in tests)"
-        )
-    if claim.feature_level < RUN_LOCKS_LEVEL:
-        raise PermanentError(
-            f"ctx.lock needs feature level {RUN_LOCKS_LEVEL}, and the cluster is below it: upgrade"
-            " every node, run `coord cluster level raise`, and retry the task"
         )
 
 

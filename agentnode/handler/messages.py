@@ -63,7 +63,6 @@ from coord.client.mailboxes.types import (
 from coord.client.topics.repeats import send_or_repeat
 from coord.common.records import dataclass
 from coord.common.tracing.baggage import BAGGAGE_HEADER
-from coord.core.base.levels import MAILBOX_RECOVERY_LEVEL, MAILBOXES_LEVEL
 
 T = TypeVar("T")
 
@@ -97,11 +96,6 @@ class Messages:
             raise RuntimeError(
                 "messages need a worker, but this function was called directly: submit it as a task"
                 " (coord.testing.LocalCluster runs tasks in tests)"
-            )
-        if claim.feature_level < MAILBOXES_LEVEL:
-            raise PermanentError(
-                f"messages need feature level {MAILBOXES_LEVEL}, and the cluster is below it:"
-                " upgrade every node, then run `coord cluster level raise`"
             )
         self._run, self._on_loop = run, on_loop
         self._origin: Origin = run.origin()
@@ -280,7 +274,7 @@ class Messages:
     async def _skip(self, entry: JournalEntry, why: str) -> None:
         """Keep an invalid message that a retried agent passes over, as a dead letter."""
         run, is_own = self._run, entry.signal == MAILBOX_SIGNAL + self._own
-        if is_own and run.held.claim.feature_level >= MAILBOX_RECOVERY_LEVEL:
+        if is_own:
             waits = (one for one in run.history.slots.values() if one.address.kind is Kind.WAIT)
             slot = next(one for one in waits if one.key == entry.stored_key)
             await _give_back(run, slot, entry, why[:_MAX_ERROR_CHARS])

@@ -19,10 +19,9 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from coord.client import CoordError, Parent
 from coord.common.records import dataclass
-from coord.core.base.levels import CHILDREN_LEVEL
 
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})
-_PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND", "LEVEL_TOO_LOW"}
+_PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND"}
 _UNKEYED: Final = (
     "the handler submits work outside a step, without an idempotency key or workflow ID, so every"
     " replay would submit it again. Use ctx.start or ctx.call, or pass a key or an ID"
@@ -120,7 +119,7 @@ async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
     attempt = _running()
     if attempt is not None and not keyed and current_step() is None:
         attempt.note_unkeyed_submit()
-    if attempt is None or attempt.held.claim.feature_level < CHILDREN_LEVEL:
+    if attempt is None:
         return await submit(parent=None)
     try:
         return await when_room(attempt.held, partial(submit, parent=Parent(*attempt.held.key)))

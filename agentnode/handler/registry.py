@@ -116,20 +116,11 @@ class Handler:
     record_inputs: bool | Redact = False
     strict: bool = False  # its new runs follow the strict replay rules
 
-    @property
-    def parameters(self) -> int:
-        """How many a registry's handler takes: none, the payload, or the payload and a context."""
-        return _count_parameters(self.function)
-
     def call(self, given: Input, context: object) -> Any:
         """Call the function, and return what it returns: a coroutine if the handler is one. Raises
         PayloadMismatchError when the payload does not fit."""
         by_position, by_name = self._arguments(given, context)
         return self.function(*by_position, **by_name)
-
-    def decode(self, payload: bytes) -> object:
-        """Return the payload as a registry's handler gets it, or None if it takes none."""
-        return next(iter(self._arguments(payload, None)[0]), None)
 
     def _arguments(self, given: Input, context: object) -> Arguments:
         try:

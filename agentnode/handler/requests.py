@@ -82,8 +82,7 @@ class ModelRequest:
         self._paying = [origin.blocks[name] for name in guesses.keys() & origin.blocks.keys()]
         for block in self._paying:
             block.open_requests.add(self._start["request"])
-        if origin.spending.follows_requests:
-            origin.report({**self._start, "kind": STARTED}, in_step=True)
+        origin.report({**self._start, "kind": STARTED}, in_step=True)
 
     @property
     def is_open(self) -> bool:
@@ -102,7 +101,7 @@ class ModelRequest:
 
     def rejected(self) -> None:
         """End a request that got an error status, or no connection."""
-        if self._ending.acquire(blocking=False) and self._origin.spending.follows_requests:
+        if self._ending.acquire(blocking=False):
             budgets = self._start["charges"]
             for name, block in self._origin.blocks.items():
                 block.rejections += not budgets or name in budgets
@@ -115,19 +114,14 @@ class ModelRequest:
         if not self._ending.acquire(blocking=False):
             return
         origin, guesses = self._origin, self._start["charges"]
-        if origin.spending.follows_requests:
-            seen = origin.spending.acceptable(at_least or {})
-            origin.note_payment(guesses)
-            self._end(UNKNOWN, {name: seen.get(name) or guess for name, guess in guesses.items()})
-        else:  # an unpriced call, which leaves the task's estimate standing
-            call = {name: self._start[name] for name in ("model", "provider", "request")}
-            origin.note_payment({})
-            origin.report({**call, "latency_ms": self._latency_ms()}, in_step=True)
+        seen = origin.spending.acceptable(at_least or {})
+        origin.note_payment(guesses)
+        self._end(UNKNOWN, {name: seen.get(name) or guess for name, guess in guesses.items()})
 
     def withdraw(self) -> None:
         """End a request that was answered, without a record. Other code may record its usage."""
         self._is_answered = True
-        if self._ending.acquire(blocking=False) and self._origin.spending.follows_requests:
+        if self._ending.acquire(blocking=False):
             self._end(WITHDRAWN, {})
 
     def _end(self, kind: int, charges: Mapping[str, int]) -> None:

@@ -33,7 +33,6 @@ from coord.client import NotFoundError
 from coord.client.files.manifests import derive_tree, load_tree
 from coord.client.files.stored import BorrowedBlobs
 from coord.client.files.tree import MAX_BLOBS, Tree, diff, is_same
-from coord.core.base.levels import FILES_LEVEL
 
 _TREE: Final = re.compile("([0-9a-f]{64})?")
 _GONE: Final = (
@@ -285,17 +284,10 @@ def _check_outside_step(run: Run, what: str) -> None:
 
 
 def _check_cluster(run: Run, name: str | None) -> None:
-    claim = run.held.claim
-    if claim.task_id == "local":
-        if name is not None:
-            raise NotConnectedError(
-                "a named workspace needs a worker, but this function was called directly: submit it"
-                " as a task (coord.testing.LocalCluster runs tasks in tests)"
-            )
-    elif claim.feature_level < FILES_LEVEL:
-        raise PermanentError(
-            f"ctx.workspace needs feature level {FILES_LEVEL}, and the cluster is below it:"
-            " upgrade every node, run `coord cluster level raise`, and retry the task"
+    if run.held.claim.task_id == "local" and name is not None:
+        raise NotConnectedError(
+            "a named workspace needs a worker, but this function was called directly: submit it"
+            " as a task (coord.testing.LocalCluster runs tasks in tests)"
         )
 
 

@@ -161,9 +161,7 @@ class _TaskRun(Run):
         # A conflict that is resolved here is not an error for the middleware to report.
         submit = partial(self._submit, client, run_id)
         function = self._function
-        return await around_submit(
-            function._middleware, self._name, submit, function._connections.client
-        )
+        return await around_submit(function._middleware, self._name, submit)
 
     async def _submit(self, client: Client, run_id: str) -> tuple[Ref, bool]:
         spec = dataclasses.replace(self._spec, idempotency_key=run_id)

@@ -251,8 +251,8 @@ def _held(one: Declared) -> str:
 
 
 def _take(one: Declared, latest: Owner) -> str:
-    """Return the name of the data, unless another queue uses it without naming it. Only workers of
-    0.5.0 have recorded such moves. Sharing the data could expose one deployment's to another."""
+    """Return the name of the data, unless another queue uses it without naming it. Only older
+    records have such moves. Sharing the data could expose one deployment's to another."""
     if (
         latest.module
         and latest.queue != one.queue

@@ -166,7 +166,7 @@ def pack(
 
 
 def is_signed(stored: bytes, key: str) -> bool:
-    """Return whether a blob has a valid signature by this key. Version 0.6.0 signed with a
+    """Return whether a blob has a valid signature by this key. Older blobs are signed with the
     key's byte order mark, so that spelling counts too."""
     signatures, body = _split(stored)
     expected = (_signature(mark + key.lstrip(BOM), body) for mark in ("", BOM))

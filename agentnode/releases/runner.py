@@ -38,7 +38,6 @@ from agentnode.worker.worker import Worker
 from coord.client import ClaimedTask, Client
 from coord.common.causes import ReturnCause
 from coord.common.released_messages import STAYS, UNUSABLE
-from coord.core.base.levels import PINS_LEVEL, RELEASES_LEVEL
 
 _WAIT_S: Final = 2.0  # for a release's turn, while the task occupies a slot
 _RETURN_MS: Final = 1_000
@@ -94,13 +93,7 @@ class ReleaseRunner:
     @asynccontextmanager
     async def serving(self, worker: Worker) -> AsyncIterator[None]:
         """Store the release before the worker runs. Raises WorkerRefusedError and CoordError."""
-        doing, level = ("pinning", PINS_LEVEL) if self._pins else ("keeping", RELEASES_LEVEL)
         try:
-            if (await self._client.cluster.level()).level < level:
-                raise WorkerRefusedError(
-                    f"{doing} releases needs feature level {level}: upgrade every node,"
-                    " then run `coord cluster level raise`"
-                )
             await self._store.save()
         except CoordError as error:
             if is_worth_repeating(error):

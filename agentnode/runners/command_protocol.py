@@ -199,7 +199,7 @@ class _JsonTask(NamedTuple):
         data = exact_json.dumps(payload).encode() if "payload" in request else b""
         spec = TaskSpec(queue, data, type=self.type, max_attempts=request.get("max_attempts", 0))
         hedge_after_ms = check_retry_ms("hedge_after_ms", request.get("hedge_after_ms", 0))
-        # With floats, as in the journals of released versions.
+        # With floats, because journals identify calls by this form.
         identity = [json.loads(data or b"null"), request.get("id")]
         return ChildTask(
             spec, identity, _json_or_text, _needs_cluster, hedge_after_ms=hedge_after_ms

@@ -69,7 +69,6 @@ from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
-from coord.core.base.levels import INPUTS_LEVEL
 
 _EXIT_FORKED = 70
 _BOUND = (
@@ -284,7 +283,7 @@ async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) 
     strict = await follows_strict_rules(held, services, handler.strict)
     run = Run(held, services, rule_set(strict, handler.source, handler.function))
     run.permanent = handler.permanent
-    if handler.record_inputs and held.claim.feature_level >= INPUTS_LEVEL:
+    if handler.record_inputs:
         warn = partial(services.warnings.warn, held, "inputs")
         run.journal.inputs.enable(handler.record_inputs, warn)
     return run

@@ -19,7 +19,6 @@ from agentnode.replay.calls.tries import waits_out_outages
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import aside_key
 from coord.client.journal_types import ASIDE_KEY
-from coord.core.base.levels import RETRY_POLICY_LEVEL
 
 _SUBJECT: Final = "the model provider"
 
@@ -40,8 +39,8 @@ async def outlast_incident(
 
 
 def _may_have_policy(handler: Handler, run: Run) -> bool:
-    """The declaration also covers tasks that were stored before the feature level was raised."""
-    if run.held.claim.has_retry_policy or run.held.claim.feature_level < RETRY_POLICY_LEVEL:
+    """The declaration also covers stored tasks that do not record whether they have one."""
+    if run.held.claim.has_retry_policy:
         return True
     return bool(handler.declaration and handler.declaration().type.options.max_attempts)
 

@@ -58,7 +58,6 @@ _SPANS_S = 0.5
 @dataclass(frozen=True, slots=True)
 class _KeyValue:
     value: bytes
-    mod_revision: int
 
 
 class _Worker:
@@ -81,14 +80,7 @@ class _Worker:
         found = await self._ask("get", key)
         if found is None:
             return None
-        return _KeyValue(wire.bytes_from_json(found[0]) or b"", found[1])
-
-    async def compare_and_set(self, key: str, expected_mod_revision: int, value: bytes) -> bool:
-        return bool(
-            await self._ask(
-                "compare_and_set", key, expected_mod_revision, wire.bytes_to_json(value)
-            )
-        )
+        return _KeyValue(wire.bytes_from_json(found) or b"")
 
     async def delete(self, key: str) -> None:
         await self._ask("delete", key)

@@ -195,7 +195,6 @@ class _Apart:
         acts: dict[str, Callable[..., Awaitable[Any]]] = {
             "confirm": lambda: self._services.leases.confirm(self.held),
             "get": self._get,
-            "compare_and_set": self._compare_and_set,
             "delete": self._services.kv.delete,
             "write": self._write,
             "read": self._read,
@@ -208,13 +207,9 @@ class _Apart:
         }
         return acts[what](*arguments)
 
-    async def _get(self, key: str) -> list[Any] | None:
+    async def _get(self, key: str) -> str | None:
         found = await self._services.kv.get(key)
-        return None if found is None else [wire.bytes_to_json(found.value), found.mod_revision]
-
-    async def _compare_and_set(self, key: str, expected: int, value: str) -> bool:
-        data = wire.bytes_from_json(value) or b""
-        return await self._services.kv.compare_and_set(key, expected, data)
+        return None if found is None else wire.bytes_to_json(found.value)
 
     async def _write(self, items: list[dict[str, Any]]) -> list[Any]:
         writes = [wire.write_from_json(one) for one in items]

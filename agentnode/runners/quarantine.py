@@ -31,7 +31,7 @@ _RETRY_SPACING_S: Final = 0.01
 
 def is_suspect(claim: ClaimedTask) -> bool:
     """Return whether a task must run outside the worker's process. One lost worker is no evidence,
-    unless the task cannot afford another, or an older node does not say whether it can."""
+    unless the task cannot afford another."""
     lost = claim.lost_leases
     return lost >= _SUSPICIOUS_LOSSES or (lost > 0 and lost + 1 >= claim.max_lost_leases)
 

@@ -44,7 +44,7 @@ class WorkflowBudget:
         return f"WorkflowBudget({self.amount})"
 
 
-Budget = WorkflowBudget  # its name in released programs
+Budget = WorkflowBudget  # a documented alias
 
 
 def micro(money: str) -> int:

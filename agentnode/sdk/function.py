@@ -91,7 +91,7 @@ class TaskFunction(Generic[P, R]):
         if not spec.idempotency_key or in_handler():
             return (await self._submit_all([spec]))[0]
         send = functools.partial(self._send_keyed, spec, args, kwargs)
-        return await around_submit(self._middleware, self.name, send, self._connections.client)
+        return await around_submit(self._middleware, self.name, send)
 
     @overload
     def node(self: TaskFunction[P, Result[T]], *args: Any, **kwargs: Any) -> Node[T]: ...
@@ -279,9 +279,7 @@ class TaskFunction(Generic[P, R]):
             return 0
 
     def _submit_all(self, specs: Sequence[TaskSpec]) -> Awaitable[list[Handle[R]]]:
-        return around_submit(
-            self._middleware, self.name, lambda: self._send(specs), self._connections.client
-        )
+        return around_submit(self._middleware, self.name, lambda: self._send(specs))
 
     async def _send_keyed(
         self, spec: TaskSpec, args: Sequence[Any], kwargs: Mapping[str, Any]

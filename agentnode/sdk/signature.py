@@ -55,7 +55,7 @@ class TaskSignature:
         self._signature = signature.replace(parameters=self._parameters)
         _check_kinds(self._parameters)
         self._positional = [one.name for one in self._parameters if one.kind != one.KEYWORD_ONLY]
-        self.omitted_if_none: tuple[str, ...] = ()  # arguments that older workers would reject
+        self.omitted_if_none: tuple[str, ...] = ()  # arguments that a payload leaves out if None
 
     @property
     def names(self) -> list[str]:

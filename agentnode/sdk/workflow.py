@@ -159,7 +159,7 @@ class WorkflowFunction(Generic[P, R]):
         payload, bundle = self._payload(args, kwargs), self.definition
         start = functools.partial(self._start, bundle, payload, id, attributes, retention_ms)
         middleware = () if self._registry is None else self._registry._middleware
-        return await around_submit(middleware, self.name, start, self._connections.client)
+        return await around_submit(middleware, self.name, start)
 
     async def _start(
         self,

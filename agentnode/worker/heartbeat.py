@@ -33,7 +33,6 @@ from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from coord.common.released_messages import STILL_RUNNING
-from coord.core.base.levels import STOPPING_LEVEL
 
 # The size of the checkpoints in one call, well below the largest message that a node accepts.
 _MAX_CALL_BYTES = 2 * 1024 * 1024
@@ -278,8 +277,7 @@ def _timeout_ms(held: Sequence[HeldTask]) -> int:
 
 
 def _item(held: HeldTask, report: Report) -> HeartbeatItem:
-    is_stopping = held.lost and held.claim.feature_level >= STOPPING_LEVEL
-    works = held.activity.unfinished() if is_stopping else ()
+    works = held.activity.unfinished() if held.lost else ()
     running = min((f"{STILL_RUNNING}{one.name!s:.100}" for one in works if one.locks), default="")
     return HeartbeatItem(
         task_id=held.claim.task_id,

@@ -20,7 +20,7 @@ from agentnode.base.ports import CoordError, InvalidArgumentError, WorkersApi, i
 from agentnode.errors import WorkerRefusedError
 
 _RETRY_S: Final = 0.5
-_REFUSED_S: Final = 60.0  # a cluster below feature level 3 may be raised to it
+_REFUSED_S: Final = 60.0  # an operator may remove the cause of a refusal
 # A client has a single offer, so the workers that share one declare the types of them all.
 _running: Final[WeakKeyDictionary[WorkersApi, WeakSet[Offer]]] = WeakKeyDictionary()
 

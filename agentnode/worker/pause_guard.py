@@ -156,7 +156,7 @@ class PauseGuard:
                     # The cluster's timeouts stay a lease ahead, to last until the next renewal.
                     added_s = self._extended_s.get(key, debugged_s - self._lease_s)
                     item.paused_ms = math.ceil((debugged_s - added_s) * 1_000)
-            reply = await send_heartbeat(own, request)
+            reply = await own._core.caller.call(HEARTBEAT, request, own._core.deadline(None))
             for key, result in zip(batch, reply.results, strict=True):
                 if result.HasField("error"):
                     continue
@@ -164,20 +164,6 @@ class PauseGuard:
                     self._extended_s[key] = debugged_s
                 if (held := worker._unsettled.get(key)) is not None:
                     held.lease_start = max(held.lease_start, sent_s)
-
-
-async def send_heartbeat(
-    client: Client, request: task_pb2.HeartbeatRequest
-) -> task_pb2.HeartbeatResponse:
-    """Renew leases, even in a cluster that is too old to postpone their timeouts."""
-    try:
-        return await client._core.caller.call(HEARTBEAT, request, client._core.deadline(None))
-    except CoordError as error:
-        if error.reason != "LEVEL_TOO_LOW":
-            raise
-    for item in request.items:
-        item.paused_ms = 0
-    return await client._core.caller.call(HEARTBEAT, request, client._core.deadline(None))
 
 
 async def _attempt(renewal: Awaitable[None]) -> None:

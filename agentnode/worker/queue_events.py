@@ -78,7 +78,7 @@ class EventsDeclarer:
                 self._introduced.add(queue)
                 return _RETRY_S  # another application may be starting too, and is not listed yet
         except CoordError as error:
-            if is_worth_repeating(error) and error.reason != "LEVEL_TOO_LOW":
+            if is_worth_repeating(error):
                 return _RETRY_S
             self._report(queue, error)
         else:
@@ -147,7 +147,7 @@ class EventsDeclarer:
                 " `read` on workers to replace another topic. Without the last two, or to replace"
                 f" an operator's topic, let one run {command}"
             )
-        self._fail(queue, text, error.reason, is_fatal=is_denied or error.reason == "LEVEL_TOO_LOW")
+        self._fail(queue, text, error.reason, is_fatal=is_denied)
 
     def _fail(self, queue: str, text: str, reason: str, *, is_fatal: bool) -> None:
         if is_fatal and not self.tried.is_set():

@@ -14,7 +14,7 @@ from agentnode.handler.registry import PutSchedule
 from coord.client import Client, PermissionDeniedError
 
 _RETRY_S: Final = 0.5
-_REFUSED_S: Final = 60.0  # an operator may raise the feature level, free space or create a limit
+_REFUSED_S: Final = 60.0  # an operator may free space or create a limit
 
 log = get_logger("agentnode.schedules")
 

@@ -46,7 +46,6 @@ from coord.common.durations import backoff
 from coord.common.pointers import MAX_INLINE_BYTES
 from coord.common.records import dataclass
 from coord.common.released_messages import CHANGED
-from coord.core.base.levels import PARKING_LEVEL, STOPPING_LEVEL
 from coord.pb.task_pb2 import Restart
 
 _BACKOFF_FIRST_S = 0.05
@@ -107,8 +106,7 @@ class Settlement:
         if isinstance(outcome, Unhandled):
             if outcome.changed:
                 outcome = Unhandled(CHANGED + outcome.reason, self._own_fingerprint, outcome.cause)
-            parks = outcome.rejected_by and held.claim.feature_level >= PARKING_LEVEL
-            return await (self._park if parks else self._pass_on)(held, outcome)
+            return await (self._park if outcome.rejected_by else self._pass_on)(held, outcome)
         if held.cancel_reason is CancelReason.DRAIN:
             await self._store_last_checkpoint(held)
             return await self.give_back(held, str(held.cancel_reason))
@@ -124,7 +122,7 @@ class Settlement:
     async def confirm_stop(self, held: HeldTask) -> None:
         """Tell the cluster that a lost attempt has stopped, so that its locks pass on without
         waiting for its lease to expire. The release is refused, but has that effect."""
-        if held.activity.has_locks and held.claim.feature_level >= STOPPING_LEVEL:
+        if held.activity.has_locks:
             with contextlib.suppress(CoordError):
                 await self._tasks.release(held.claim)
 
@@ -176,8 +174,7 @@ class Settlement:
         return await self._report_failure(held, failed)
 
     async def _commit(self, held: HeldTask, outcome: Done) -> Ending:
-        complete = partial(self._complete, held, outcome)
-        refusal = await _deliver_with(held, complete, charges=held.spending.with_outcome())
+        refusal = await _deliver(held, partial(self._complete, held, outcome))
         if refusal is None or held.lost or refusal.reason in LOST_REASONS:
             return _refused(refusal) or Ending("task committed")
         # The result itself is refused, for example as too large. Another attempt would produce the
@@ -185,13 +182,11 @@ class Settlement:
         text = bounded(f"the result was rejected: {refusal}")
         return await self._report_failure(held, Failed(text, refusal.reason in _MAY_PASS))
 
-    async def _complete(self, held: HeldTask, outcome: Done, **given: Any) -> None:
-        if outcome.commit is not None:
-            given["commit"] = outcome.commit
+    async def _complete(self, held: HeldTask, outcome: Done) -> None:
         result = outcome.result
         if len(result) > MAX_INLINE_BYTES:
             result = await self._client.blobs.upload_value(result, task_id=held.claim.task_id)
-        complete = partial(self._tasks.complete, held.claim, result, **given)
+        complete = partial(self._tasks.complete, held.claim, result, commit=outcome.commit)
         await with_prerequisites(self._client, outcome.prerequisites, complete)
 
     async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:
@@ -202,7 +197,7 @@ class Settlement:
             retryable=failed.retryable,
             retry_after_ms=failed.retry_after_ms,
         )
-        charges = dict.fromkeys(failed.unused_budgets, 0) or held.spending.with_outcome()
+        charges = dict.fromkeys(failed.unused_budgets, 0) or None
         given: dict[str, object] = {"charges": charges, "fault": failed.fault}
         if failed.overloaded:
             given["error_class"] = ErrorClass.OVERLOAD
@@ -252,8 +247,8 @@ class Returns:
 async def _deliver_with(
     held: HeldTask, call: Callable[..., Awaitable[object]], **given: object
 ) -> CoordError | None:
-    """Deliver what an attempt has spent and met, together with its outcome. If the cluster refuses
-    that, as it does below feature level 3, deliver the outcome alone."""
+    """Deliver a failure together with its charges and its class. If the cluster refuses those,
+    deliver the failure alone."""
     refusal = await _deliver(held, partial(call, **given))
     if refusal is None or refusal.reason in LOST_REASONS or not any(given.values()):
         return refusal

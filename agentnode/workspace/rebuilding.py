@@ -16,7 +16,6 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import aside_key
 from agentnode.workspace import dependencies
 from coord.client.blobs.chunks import off_loop
-from coord.core.base.levels import STABLE_PATHS_LEVEL
 
 Setup = Callable[[Path], object]
 
@@ -46,7 +45,7 @@ class Builds:
     async def record(self, built: str, current: str) -> None:
         """Set `tree`. The record counts as long as a commit of the `current` tree does."""
         claim = self._run.held.claim
-        if built != self.tree and claim.feature_level >= STABLE_PATHS_LEVEL:
+        if built != self.tree:
             self.tree, what = built, f"{self._subject} {next(self._numbers)}"
             key = aside_key("the workspace", what, claim.fencing_token)
             item = JournalWrite(JournalState.STEP, key, json.dumps([built, current]).encode())

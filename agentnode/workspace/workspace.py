@@ -41,7 +41,6 @@ from coord.client.files.tree import EMPTY, Changes, Tree, diff, is_same, parents
 from coord.client.runs.restores import restore_item
 from coord.common import clock
 from coord.common.findings import Move
-from coord.core.base.levels import STABLE_PATHS_LEVEL
 
 _T = TypeVar("_T")
 
@@ -156,9 +155,7 @@ class Workspace:
         self.background.begin_steps()
 
     def _update_patterns(self) -> None:
-        """Older workers would store only a part of the dependencies."""
-        is_shared = self._run.held.claim.feature_level < STABLE_PATHS_LEVEL
-        lines = dependencies.ignored(self.ignore, has_setup=is_shared or self.setup is not None)
+        lines = dependencies.ignored(self.ignore, has_setup=self.setup is not None)
         if (patterns := dependencies.keeping_packages(lines, self.tree.entries)) != self._patterns:
             self._patterns = patterns
             self._directory.set_ignore(patterns)

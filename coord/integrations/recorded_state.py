@@ -14,10 +14,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from agentnode.handler import adapters
-from coord.core.base.levels import TOOL_STATE_LEVEL
 from coord.integrations.agent_steps import AgentSteps
 
-_SUBJECT: Final = "the tool state"  # workers of release 0.6.0 get no run with such an entry
+_SUBJECT: Final = "the tool state"
 _CONFLICT: Final = (
     "other calls or hooks use it at the same time. Give concurrent agent runs their own objects,"
     " and run tools one at a time: pass sequential=True to a Pydantic AI tool, or run_config="
@@ -138,7 +137,7 @@ class RecordedState:
         self._tools[key] = function, self._state
         snapshot.shared.before_call(key)
         yield
-        if self._runs > 1 or not adapters.has_level(self._ctx, TOOL_STATE_LEVEL):
+        if self._runs > 1:
             return
         key, after = f"{key} {before}", self._digest()
         if (entry := self._entries.get(key)) and entry["digest"] != after:
@@ -203,11 +202,11 @@ class RecordedState:
 
     def _has_changed(self, group: _Group) -> bool:
         """The digest misses changes such as a new order of keys or a removed secret. They count
-        only if they can be recorded, because release 0.6.0 accepts them."""
+        only if they can be recorded, because runs in flight may rely on making them."""
         if group.results or self._digest() != group.digest:
             return True
         with suppress(TypeError):
-            return any(group.snapshot.changes()) and adapters.has_level(self._ctx, TOOL_STATE_LEVEL)
+            return any(group.snapshot.changes())
         adapters.warn_once(self._ctx, "tool client", _CLIENT)  # in a dict or a list
         return False
 
@@ -228,11 +227,6 @@ class RecordedState:
             adapters.warn_once(self._ctx, "tool queue", _QUEUE)
         if not (group.results and adapters.is_recording(self._ctx)):
             return
-        too_old = (
-            f"that needs feature level {TOOL_STATE_LEVEL}."
-            " Run `coord cluster level raise`, and retry"
-        )
-        self._refuse_if(not adapters.has_level(self._ctx, TOOL_STATE_LEVEL), name, too_old)
         snapshot, self._latest = group.snapshot, self._digest()
         for other, one in self._groups.items():
             is_caller = one.running == 1 and other._scopes[0] in self._scopes[1:]

@@ -23,7 +23,6 @@ from coord.client import (
     OutputReset,
     PermissionDeniedError,
     TreeEvent,
-    UnimplementedError,
 )
 from coord.client.tasks.output_position import json_fields
 from coord.integrations.shutdown import ShutdownError, disconnect_at_shutdown, until_shutdown
@@ -39,7 +38,6 @@ _PERMANENT: Final[dict[type[CoordError], tuple[int, str]]] = {
     NotFoundError: (404, "The run does not exist, or has expired."),
     InvalidArgumentError: (400, "Last-Event-ID is not from this run, or the run is too large."),
     PermissionDeniedError: (403, "The server may not read this run."),
-    UnimplementedError: (501, "The cluster is too old to stream a run with its children."),
 }
 
 _logger = logging.getLogger("coord.integrations.sse")

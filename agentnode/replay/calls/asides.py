@@ -17,7 +17,6 @@ from agentnode.replay.journal.marks import hints_text
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Slot
 from coord.client.mailboxes.types import MAILBOX_LABEL
-from coord.core.base.levels import WAITS_LEVEL
 
 
 def note_key_read(run: Run, step: Scope) -> None:
@@ -65,5 +64,5 @@ def unread_value(run: Run, call: Call, slot: Slot) -> Any:
 async def keep_unread(run: Run, slot: Slot, outcome: bytes, *, has_changes: bool) -> None:
     """Record a value that does not match the step's annotation, because it may have been paid for.
     It is not the step's outcome, so a retry that still cannot read it runs the step again."""
-    if not has_changes and run.held.claim.feature_level >= WAITS_LEVEL:
+    if not has_changes and run.held.claim.task_id != "local":
         await run.journal.write_in_order(Aside.UNREAD.item(slot, outcome))

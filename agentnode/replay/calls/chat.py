@@ -11,10 +11,8 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from agentnode.base.durations import days
-from agentnode.errors import PermanentError
 from agentnode.replay.execution.output import is_in_chat
 from agentnode.replay.execution.run import Run
-from coord.core.base.levels import LIFECYCLE_LEVEL
 
 MARKER: Final = "$chat"
 _RETENTION_MS: Final = days(14)
@@ -27,14 +25,7 @@ _turns: Final[WeakSet[Run]] = WeakSet()
 
 
 def begin_turn(run: Run) -> None:
-    """Note that this task is the turn itself, and not a descendant. Raises PermanentError if the
-    cluster cannot run turns."""
-    # Below this level, children inherit no labels, so their output would be missing.
-    if run.held.claim.feature_level < LIFECYCLE_LEVEL:
-        raise PermanentError(
-            f"a chat task needs feature level {LIFECYCLE_LEVEL}, and the cluster is below it:"
-            " upgrade every node, run `coord cluster level raise`, and retry the task"
-        )
+    """Note that this task is the turn itself, and not a descendant."""
     _turns.add(run)
 
 

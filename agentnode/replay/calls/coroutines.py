@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
-from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import (
     InsideStepError,
     PermanentError,
@@ -42,7 +42,7 @@ from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.inputs.recorder import Captured
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Note, Recorded, Slot
-from agentnode.replay.journal.store import Written, is_without_journal
+from agentnode.replay.journal.store import Written
 from coord.client.shielding import shielded
 
 Prepare = Callable[[], Awaitable[object]]
@@ -543,11 +543,8 @@ class DurableCall:
             ended.set_result(None)
         changes = self._mistakes or (self._given.changes(self._slot) if self._given else ())
         self._outcome, value = self._run.outcome_of(self._call, value)
-        if announced.intent is not None:
-            await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
-        else:
-            items = effects.ending(announced, self._slot, self._outcome, may_wait=bool(self._files))
-            await self._submit_outcome([*changes, *items], self._succeeded).wait()
+        items = effects.ending(announced, self._slot, self._outcome, may_wait=bool(self._files))
+        await self._submit_outcome([*changes, *items], self._succeeded).wait()
         self._run.check_mistakes()
         return self._run.decode(self._call, self._outcome) if value is MISMATCH else value
 
@@ -563,11 +560,7 @@ class DurableCall:
             recorded = Recorded(position, note._replace(outcome=outcome))
             self._run.history.outcomes[Kind.EFFECT, self._slot.key] = recorded
 
-        try:
-            await self._submit([self._run.effects.position(self._slot)], placed).wait()
-        except CoordError as refusal:
-            if not is_without_journal(refusal):
-                raise
+        await self._submit([self._run.effects.position(self._slot)], placed).wait()
         return self._call.decode(outcome)
 
     async def _announce(self, repeatable: bool) -> bytes | Announced:
@@ -607,12 +600,8 @@ class DurableCall:
         if self._files is not None:
             await self._files.failed(error)
         item = self._run.journal.inputs.attach(self._run.exception(self._slot, error), self._input)
-        try:
-            changes = self._given.changes(self._slot) if self._given else ()
-            await self._submit_outcome([*changes, item], self._run.learn).wait()
-        except Exception as refusal:
-            if not is_without_journal(refusal):
-                raise
+        changes = self._given.changes(self._slot) if self._given else ()
+        await self._submit_outcome([*changes, item], self._run.learn).wait()
         self._run.raising(self._slot, error)
 
     # ---- waits

@@ -10,11 +10,10 @@ import json
 from collections.abc import Callable
 from typing import TypeVar
 
-from agentnode.base.ports import CoordError, JournalState, JournalWrite
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.calls.threads import OnLoop
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import GENERATED_KEY
-from agentnode.replay.journal.store import is_without_journal
 from coord.client.serializer.generated import Generated, generating
 
 _T = TypeVar("_T")
@@ -74,11 +73,6 @@ async def _record(run: Run, item: JournalWrite) -> bool:
         # Waiting would let other branches overtake this one. Later entries follow the write.
         run.journal.submit([item], lambda _: None)
         return True
-    try:
-        counts = (await run.journal.write_in_order(item)).recorded.entry.outcome
-    except CoordError as refusal:
-        if not is_without_journal(refusal):
-            raise
-        return True
+    counts = (await run.journal.write_in_order(item)).recorded.entry.outcome
     run.history.generated[item.key] = counts
     return counts == item.outcome

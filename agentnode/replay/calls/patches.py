@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from agentnode.base.ports import CoordError, JournalState, JournalWrite
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import PATCH_HINT
-from agentnode.replay.journal.store import is_without_journal
 from coord.client.journal_types import HINT_MARK
 
 _MAX_NAME_CHARS: Final = 200
@@ -28,9 +27,5 @@ async def patched(run: Run, name: str) -> bool:
             # Waiting would let other branches overtake this one. Later entries follow the write.
             run.journal.submit([item], lambda _: None)
             return answers[key]
-        try:
-            await run.journal.write(item)
-        except CoordError as refusal:
-            if not is_without_journal(refusal):
-                raise
+        await run.journal.write(item)
     return answers[key]

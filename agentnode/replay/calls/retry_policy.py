@@ -12,14 +12,12 @@ from functools import partial
 from typing import Final, Literal, NamedTuple
 
 from agentnode.base.durations import Duration, Share, to_ms
-from agentnode.errors import PermanentError
 from agentnode.interpreter.stack import block_owner, running_frames
 from agentnode.replay.execution.run import Run
 from coord.client import OnExhausted
 from coord.client.durations import option_value
 from coord.common.records import dataclass
 from coord.common.task_options.table import OPTIONS
-from coord.core.base.levels import RETRYING_LEVEL
 
 _FIELDS: Final = (
     *("max_attempts", "backoff_initial_ms", "backoff_multiplier_permille"),
@@ -121,12 +119,6 @@ class _Blocks:
 @contextmanager
 def retrying(run: Run, policy: Policy) -> Iterator[None]:
     """Apply a policy to the steps that the block makes."""
-    claim = run.held.claim
-    if claim.feature_level < RETRYING_LEVEL and claim.task_id != "local":
-        raise PermanentError(
-            f"ctx.retrying needs feature level {RETRYING_LEVEL}, and the cluster is below it:"
-            " upgrade every node, run `coord cluster level raise`, and retry the task"
-        )
     run.retrying = run.retrying or _Blocks()
     owner, is_generator = block_owner()
     block = _Block(run, policy, id(owner))

@@ -28,7 +28,7 @@ from agentnode.replay.journal.effects import Announced
 from agentnode.replay.journal.inputs.recorder import Captured
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Slot
-from agentnode.replay.journal.store import Written, is_without_journal
+from agentnode.replay.journal.store import Written
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine on the worker's event loop, and blocks until it has returned."""
@@ -287,11 +287,8 @@ class BlockingCall:
             self._failed(error)
             raise
         outcome, value = self._run.outcome_of(self._call, value)
-        if announced.intent is not None:
-            self._on_loop(effects.finish_in_ledger(announced.intent, outcome))
-        else:
-            items = effects.ending(announced, self._slot, outcome, may_wait=bool(self._files))
-            self._record(*self._changes(), *items)
+        items = effects.ending(announced, self._slot, outcome, may_wait=bool(self._files))
+        self._record(*self._changes(), *items)
         self._run.check_mistakes()
         return outcome, self._run.decode(self._call, outcome) if value is MISMATCH else value
 
@@ -327,11 +324,7 @@ class BlockingCall:
         if self._files is not None:
             self._on_loop(self._files.failed(error))
         item = run.journal.inputs.attach(run.exception(self._slot, error), self._input)
-        try:
-            self._on_loop(self._note(*self._changes(), item))
-        except Exception as refusal:
-            if not is_without_journal(refusal):
-                raise
+        self._on_loop(self._note(*self._changes(), item))
         run.raising(self._slot, error)
 
     async def _note(self, *items: JournalWrite) -> None:

@@ -38,7 +38,6 @@ from agentnode.replay.journal.slots import Address, Slot
 from coord.client.journal_types import RESOLVED_KEY
 from coord.client.shielding import shielded
 from coord.common import clock
-from coord.core.base.levels import RETRYING_LEVEL
 
 _SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
 _KEEPS_FILES_MS: Final = 75_000  # a minute and its jitter
@@ -135,8 +134,8 @@ class Tries:
     @property
     def can_start_over(self) -> bool:
         """True if running the step again would repeat no durable call and no payment."""
-        scope, claim = self.scope, self._run.held.claim
-        if scope is None or claim.feature_level < RETRYING_LEVEL or claim.task_id == "local":
+        scope = self.scope
+        if scope is None or self._run.held.claim.task_id == "local":
             return False
         return self._run.is_recording and not (scope.has_nested or scope.is_paid or scope.requests)
 

@@ -1,4 +1,4 @@
-"""The default replay rules, which released programs rely on: docs/reference/default-replay.md.
+"""The default replay rules: docs/reference/default-replay.md.
 
 They are frozen. Fix faults here, and add nothing. `agentnode.replay.strict` imports none of this.
 """

@@ -35,7 +35,6 @@ from agentnode.replay.journal.mutations import (
 )
 from agentnode.replay.journal.slots import Slot
 from coord.client.serializer.environment import is_from_environment
-from coord.core.base.levels import WAITS_LEVEL
 
 _MAX_BRANCHES = 256
 _CAPTURED = "captured "  # begins the name of a captured value
@@ -64,7 +63,7 @@ def before_call(
                     f"{type(model).__name__}.{name} gets its recorded value back only at {call}, so"
                     " code that reads it earlier sees a new one: use ctx.uuid() or ctx.now()",
                 )
-    elif call.generated and run.held.claim.feature_level >= WAITS_LEVEL:
+    elif call.generated:
         values = [
             [name, _snapshot_unless_secret(getattr(one, name))] for one, name in call.generated
         ]
@@ -117,7 +116,7 @@ class Given:
         if not (changed := self._containers.changed):
             return ()
         is_own = self._is_alone or not (run.branches.thread or self._marker.branches.has_been_busy)
-        if is_own and run.held.claim.feature_level >= WAITS_LEVEL:
+        if is_own:
             record = self._containers.record(changed)
             return [Aside.CHANGES.item(slot, record, run.held.claim.fencing_token)]
         if not all(one.startswith(_CAPTURED) for one in changed):

@@ -11,13 +11,12 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState
+from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.execution.escaping import child_in
 from agentnode.replay.journal.history import DROP_KEY, History
 from agentnode.replay.journal.slots import Note, address_in
 from agentnode.replay.journal.store import Journal
 from coord.client.journal_types import CHILD_FOLLOW_UP
-from coord.core.base.levels import DEEP_RETRIES_LEVEL
 
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 
@@ -46,12 +45,12 @@ def handled_children(entries: Iterable[JournalEntry]) -> set[str]:
     return handled
 
 
-async def unhandled_failures(claim: ClaimedTask, history: History, journal: Journal) -> list[str]:
+async def unhandled_failures(history: History, journal: Journal) -> list[str]:
     """Return the keys of the failures of children after which the handler has made no call. A
     `gather` raises only the first of them, but a retry needs them all to run again."""
     failed = history.failures.items()
     at = {key: one.failure.position for key, one in failed if one.failure and child_in(key)}
-    if not at or claim.feature_level < DEEP_RETRIES_LEVEL:
+    if not at:
         return []
     later = await journal.entries_after(min(at.values()))
     last_call = max((one.number for one in later if _is_own_call(one)), default=0)

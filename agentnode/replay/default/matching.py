@@ -20,7 +20,6 @@ from agentnode.replay.journal.call import Call, Kind, legacy_identities
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import Hints, marks_in
 from agentnode.replay.journal.slots import Address, Slot, address_in, shortened
-from coord.core.base.levels import WAITS_LEVEL
 
 _ONCE: Final = (1, 1, 1, 1, 1, 1)
 
@@ -306,8 +305,7 @@ class Matcher:
             in_use = (Kind.WAIT, plain) in self._history.outcomes or (
                 left and left.wait_key == plain
             )
-            is_needed = in_use or self._claim.feature_level < WAITS_LEVEL
-            if is_needed and self._history.outcome(slot) is None:
+            if in_use and self._history.outcome(slot) is None:
                 slot.key = plain
         elif self._history.has_plain_steps and slot.failure is None:
             self._find_legacy_step(call, slot)

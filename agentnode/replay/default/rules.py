@@ -39,7 +39,6 @@ from agentnode.replay.journal.marks import Hints, marks_in
 from agentnode.replay.journal.outcomes import lost_fields
 from agentnode.replay.journal.slots import Slot, is_of_another_round, shortened
 from coord.common.causes import ReturnCause
-from coord.core.base.levels import WAITS_LEVEL
 
 _NO_HINTS: Final = Hints()
 _RERUN_DISCARDS: Final = ". --rerun discards it"
@@ -58,7 +57,6 @@ class DefaultRules(Rules):
         # `held`.
         run = weakref.proxy(run)
         self._run: Run = run
-        source = source if run.held.claim.feature_level >= WAITS_LEVEL else ""
         self.branches = HintedBranches(describer := Describer())
         self.marker = Marker(source, run.held.claim.checkpoint, describer, self.branches)
         self.history, self.source = History(), self.marker.source
@@ -368,9 +366,7 @@ class DefaultFailures(Failures):
             else self._run.raised.keys_in(self._run.raised.escaped)
         )
         with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
-            keys += await unhandled_failures(
-                self._run.held.claim, self._run.history, self._run.journal
-            )
+            keys += await unhandled_failures(self._run.history, self._run.journal)
         return await self._run.raised.retry(keys, outcome)
 
 

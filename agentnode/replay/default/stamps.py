@@ -1,7 +1,7 @@
 """Stamps: digests of source code that every version of Python computes alike.
 
 The other hints and marks hash bytecode, which changes with Python, even in a patch release. They
-stay as they are, because older workers compare them too. A stamp consists of the version of Python
+stay as they are, because journals have them. A stamp consists of the version of Python
 and a digest of a syntax tree, and is consulted only if another version has recorded a call.
 
 Stamps are upper-case hexadecimal, so they can be stored among the lower-case `Marks.flags`."""

@@ -45,7 +45,6 @@ from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, OUTP
 from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.emitted import CHUNK_BYTES, KEPT_BYTES, Encoded, encode
 from coord.common import clock
-from coord.core.base.levels import OUTPUT_LEVEL
 from coord.pb import output_pb2 as pb
 
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024
@@ -91,11 +90,6 @@ class DurableOutput:
     def __init__(
         self, held: HeldTask, services: ContextServices, is_sequential: Callable[[], bool]
     ) -> None:
-        if held.claim.feature_level < OUTPUT_LEVEL:
-            raise PermanentError(
-                f"durable_output needs feature level {OUTPUT_LEVEL}: upgrade the nodes, run"
-                " `coord cluster level raise`, and retry the task"
-            )
         self._held = held
         self._services = services
         self._is_sequential = is_sequential

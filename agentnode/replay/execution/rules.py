@@ -19,7 +19,6 @@ from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.slots import Slot
 from coord.common.causes import ReturnCause
-from coord.core.base.levels import CAUSES_LEVEL
 
 Expired = Callable[[], Awaitable[list[str]]]
 """Returns the names of the timeouts around a call that have expired."""
@@ -155,11 +154,6 @@ class Rules(ABC):
     @abstractmethod
     def close(self, visit: Any) -> None:
         """See `Run.end`, which holds the lock."""
-
-
-def cause_fields(level: int, cause: ReturnCause, differs_from: int) -> dict[str, Any]:
-    """Return what the note of a parked run says for programs: see `RunChange`."""
-    return {"cause": str(cause), "differs_from": differs_from} if level >= CAUSES_LEVEL else {}
 
 
 class Parking(ABC):

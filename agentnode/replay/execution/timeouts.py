@@ -48,7 +48,7 @@ def around(parent: Branch) -> dict[str, Timer]:
 
 def expire(timer: Timer, branches: Branches) -> bool:
     """Fire the timeout now, or return False. One of anyio runs its course while another branch,
-    even outside its scope, awaits something that is not recorded: released programs rely on getting
+    even outside its scope, awaits something that is not recorded: handlers rely on getting
     that branch's result."""
     if timer.expired():
         return True

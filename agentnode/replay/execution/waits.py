@@ -35,7 +35,6 @@ from coord.client.journal_types import LOCK_SIGNAL, JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.common import clock
-from coord.core.base.levels import EVENTS_LEVEL, FULL_PAUSE_LEVEL, WAITS_LEVEL
 
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
@@ -115,6 +114,10 @@ def _rank(signal: str) -> tuple[bool, bool]:
     """Order the signals of a list that is truncated. The mailboxes must all fit. Locks and children
     come last, because a list with nothing else tells the cluster that the run may be deadlocked."""
     return _is_no_mailbox(signal), signal.startswith((LOCK_SIGNAL, "$task:", "$workflow:"))
+
+
+def _deadline_ms(wait: Pending) -> float:
+    return math.inf if wait.deadline_ms is None else wait.deadline_ms
 
 
 def _is_like_a_sleep(wait: Pending) -> bool:
@@ -255,8 +258,7 @@ class Waits:
 
     def _is_held(self, wait: Pending) -> bool:
         """Return whether a wait cannot end before the task's pause does."""
-        holds_mail = self._held.is_paused and self._held.claim.feature_level >= FULL_PAUSE_LEVEL
-        return wait.is_pause or (holds_mail and bool(wait.mailbox))
+        return wait.is_pause or (self._held.is_paused and bool(wait.mailbox))
 
     def _not_held(self) -> Iterable[Pending]:
         return filterfalse(self._is_held, self._pending) if self._held.is_paused else self._pending
@@ -414,8 +416,6 @@ class Waits:
             self._loan = None
 
     async def _note_deadlines(self) -> None:
-        if self._held.claim.feature_level < WAITS_LEVEL:
-            return
         notes = [
             self._note(wait.slot, Note.DEADLINE, b"%d" % math.ceil(wait.deadline_ms))
             for wait in self._pending
@@ -487,7 +487,8 @@ class Waits:
     async def _suspend(self, *, briefly: bool) -> None:
         """A paused task suspends `briefly`, after which the cluster holds it."""
         waits = list(self._pending)
-        is_shared = (briefly or len(waits) > 1) and self._held.claim.feature_level >= WAITS_LEVEL
+        # A direct call cannot suspend, so it ends its waits one by one, in the order of deadlines.
+        is_shared = (briefly or len(waits) > 1) and self._held.claim.task_id != "local"
         if is_shared:
             await self._note_deadlines()
             await self._flush()
@@ -513,7 +514,7 @@ class Waits:
                 request = Suspension("", self._marked(names[:_MAX_NAMES]), left_ms, keeps, length)
                 is_suspended = await self._request(request) is None
             else:
-                wait = self._only_one(waits)
+                wait = min(waits, key=_deadline_ms)
                 signals = (*wait.signals, *self._marked(wait.signals, only=True))
                 request = Suspension(wait.slot.key, signals, left_ms, keeps)
                 is_suspended = await self._ask(wait, request)
@@ -551,17 +552,9 @@ class Waits:
     def _marked(self, names: Sequence[str], *, only: bool = False) -> list[str]:
         """Mark the signals that answer `questions`, so that the queue publishes their events. With
         `only`, leave out the others."""
-        asked = self.questions if self._held.claim.feature_level >= EVENTS_LEVEL else ()
+        asked = self.questions
         names = [name for name in names if name in asked or not only]
         return [_QUESTION + name if name in asked else name for name in names]
-
-    def _only_one(self, waits: list[Pending]) -> Pending:
-        if len(waits) > 1:
-            self._warn(
-                f"below feature level {WAITS_LEVEL}, a suspended task resumes for only one of its"
-                " waits: run `coord cluster level raise`"
-            )
-        return min(waits, key=lambda one: math.inf if one.deadline_ms is None else one.deadline_ms)
 
     def _warn(self, text: str) -> None:
         if text not in self._warned:

@@ -18,9 +18,8 @@ from agentnode.replay.journal import legacy_effects as ledger
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.inputs.recorder import Captured
-from agentnode.replay.journal.outcomes import stored
 from agentnode.replay.journal.slots import Note, Slot
-from agentnode.replay.journal.store import Journal, Written, is_without_journal
+from agentnode.replay.journal.store import Journal, Written
 from coord.common.records import dataclass
 
 Write = Callable[[JournalWrite], Awaitable[Written]]
@@ -28,33 +27,26 @@ Write = Callable[[JournalWrite], Awaitable[Written]]
 
 @dataclass(frozen=True, slots=True)
 class Announced:
-    """An effect that may happen now. It has an `intent` if it is in the ledger. `writes` counts the
-    journal's writes up to the announcement, or is 0 if that reused an earlier entry."""
+    """An effect that may happen now. `writes` counts the journal's writes up to the announcement,
+    or is 0 if that reused an earlier entry."""
 
     call: Call
     writes: int = 0
-    intent: ledger.Intent | None = None
     input: Captured | None = None
 
 
 class Effects:
-    """The effects of one run.
-
-    Below feature level 4 they are in the ledger, in the key-value store. What was left there moves
-    to the journal once its outcome is known."""
+    """The effects of one run. One that an earlier holder has left in the ledger (see
+    `legacy_effects`) moves to the journal once its outcome is known."""
 
     def __init__(
         self, held: HeldTask, journal: Journal, write: Write, history: History, kv: KvApi
     ) -> None:
         claim = self._claim = held.claim
-        self._held = held
         self._journal = journal
         self._write = write
         self._history = history
-        self._ledger = ledger.SideEffectLedger(
-            kv, task_id=claim.task_id, attempt=claim.attempt, fencing_token=claim.fencing_token
-        )
-        self._uses_ledger = claim.handover is not None  # an earlier holder may have done so
+        self._ledger = ledger.SideEffectLedger(kv, claim.task_id)
         self._allowed: set[str] = set()  # what this run may have made happen
 
     def capture(self, call: Call) -> Captured | None:
@@ -82,20 +74,15 @@ class Effects:
         except CoordError as error:
             if error.metadata.get("field") == "hedged":
                 raise PermanentError(error.message) from None
-            if not is_without_journal(error):
-                raise
-            self._uses_ledger = True
-            found = await self._ledger.begin(key, repeatable=repeatable)
-            if isinstance(found, ledger.Recorded):
-                return call.encode(found.value)
-            return Announced(call, intent=found)
+            raise
         if entry.state == JournalState.EFFECT_DONE:
             return entry.outcome
         # An announcement that was sent twice is known too, but has not been acted on.
         if known and not self._is_unused(entry):
             when, raised = entry.written_unix_ms, self._history.raised_by(key, entry.fencing_token)
             raise UnfinishedSideEffectError(key, entry.attempt, entry.worker, when, raised)
-        if self._uses_ledger and (outcome := await self._move(announced, repeatable)) is not None:
+        is_inherited = self._claim.handover is not None
+        if is_inherited and (outcome := await self._move(announced, repeatable)) is not None:
             return outcome
         self._allowed.add(key)
         return announced
@@ -117,17 +104,8 @@ class Effects:
         key = slot.address.key(Note.ENDED)
         return JournalWrite(JournalState.STEP, key, json.dumps(slot.key).encode())
 
-    async def finish_in_ledger(self, intent: ledger.Intent, outcome: bytes) -> None:
-        """Record the outcome of an effect that is in the ledger."""
-        self._held.check_signalled()
-        await self._ledger.finish(intent, stored(outcome))
-
     async def abandon(self, announced: Announced) -> None:
         """Withdraw the announcement, because the effect certainly did not happen."""
-        if announced.intent is not None:
-            self._held.check_signalled()
-            await self._ledger.abandon(announced.intent)
-            return
         await self._write(JournalWrite(JournalState.EFFECT_NOT_DONE, announced.call.identity))
         self._allowed.discard(announced.call.identity)
 
@@ -150,7 +128,7 @@ class Effects:
 
     async def _move(self, announced: Announced, repeatable: bool) -> bytes | None:
         """Move what the ledger has of an effect to the journal. An unknown outcome stays in the
-        ledger unless the effect is repeatable, because its worker may still report it."""
+        ledger unless the effect is repeatable."""
         call, outcome = announced.call, None
         try:
             found = await self._ledger.left(call.identity, repeatable=repeatable)

@@ -87,7 +87,7 @@ def drop_entry(
 ) -> tuple[str, bytes]:
     """Return the key and content of an entry that drops the failures under `keys`. If the attempt
     has failed, it also drops those after the last success. `acted_on` (see `Raised`) is for
-    explanations. It shares the list, because released workers fail on any other field."""
+    explanations. It shares the list, because the entry's format has no other field."""
     listed = [*map(failure_id, keys), *[ACTED_ON + one for one in acted_on]]
     content = json.dumps({"attempt_failed": attempt_failed, "failures": listed})
     return f"{DROP_KEY}{token};{digest(content)}", content.encode()

@@ -55,8 +55,4 @@ class IdempotencyKeys:
         claim = self._claim
         if claim.task_id == "local":  # a direct call has only one attempt
             return str(uuid.uuid4())
-        if not claim.submitted_unix_ms:
-            raise RuntimeError(
-                "ctx.idempotency_key needs coord 0.4 or later on every node: upgrade the cluster"
-            )
         return f"{claim.task_id}@{claim.submitted_unix_ms}/{claim.cluster_id}"

@@ -26,7 +26,6 @@ from agentnode.interpreter.stack import calling_module
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths, spelled_in
 from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 from coord.common.findings import Move
-from coord.core.base.levels import STABLE_PATHS_LEVEL
 
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
 MARK: Final = "coord-ws-"
@@ -35,7 +34,7 @@ NAME: Final = re.compile(MARK + r"([0-9a-f]{24})([0-9a-f]{3})([0-9a-f]{4})")
 _ROOT: Final = re.compile(NAME.pattern + "/(files|[0-9a-f]{16})")
 _BASE_MARK: Final = re.compile(r" base (\w+) ")  # in the key of a record, except in older journals
 _BEFORE_LEAF: Final = re.compile(NAME.pattern + "(?:(?=/(files|[0-9a-f]{16})))?")
-_RECORD_KEY: Final = f"{ASIDE_KEY}the workspace: directory "  # older workers get no run with this
+_RECORD_KEY: Final = f"{ASIDE_KEY}the workspace: directory "
 LOOK_EVENT: Final = "agentnode.workspace.look"
 _STAND_IN: Final = "<workspace>"
 _MAX_BASE_CHARS: Final = 1_000
@@ -121,7 +120,6 @@ class Directories:
 
     def __init__(self, claim: ClaimedTask, namespace: Callable[[], str]) -> None:
         self._claim, self._namespace = claim, namespace
-        self._is_stable = claim.feature_level >= STABLE_PATHS_LEVEL
         self._ids: dict[str, str] = {}
         self._recorded: dict[str, _Place] = {}
         self._moves: set[Move] = set()  # that the journal has
@@ -160,7 +158,7 @@ class Directories:
         return base_directory().rstrip("/") + "/"
 
     def path(self, leaf: str) -> str:
-        if leaf not in self._ids and self._is_stable and leaf != leaf_of(""):
+        if leaf not in self._ids and leaf != leaf_of(""):
             owner = f"{self._claim.cluster_id} {self._namespace()} {leaf}"
             self._ids[leaf] = hashlib.sha256(owner.encode()).hexdigest()[:24]
         elif leaf not in self._ids:
@@ -197,7 +195,7 @@ class Directories:
 
     def note_move(self, move: Move) -> JournalWrite | None:
         """Return the item that notes a change of a path, unless the journal has one like it."""
-        is_needed = self._is_stable and move not in self._moves
+        is_needed = move not in self._moves
         self._moves.add(move)
         return JournalWrite(JournalState.STEP, move.key, b"null") if is_needed else None
 
@@ -205,8 +203,7 @@ class Directories:
         """Return the item that has later executions use the same directory, if they need one."""
         place = _Place(self._claim.task_id, self._ids[leaf], self._base_mark)
         earlier, self._recorded[leaf] = self._recorded.get(leaf), place
-        is_needed = self._is_stable and earlier != place
-        return self._item(leaf, place.identity, f" base {place.base}") if is_needed else None
+        return None if earlier == place else self._item(leaf, place.identity, f" base {place.base}")
 
     def request_move(self, leaf: str) -> JournalWrite:
         """Return the item that has the next execution `renew` a directory. If that one is parked

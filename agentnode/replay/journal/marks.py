@@ -2,7 +2,7 @@
 described as the default rules fill them; `agentnode.replay.strict.records` has the strict form.
 
 Unlike hints, marks never select an entry, and most entries have none. A call without a key has them
-in its entry's key, after the last hint, where older workers preserve them without knowing them.
+in its entry's key, after the last hint.
 The entry's own `marks` field has what the key cannot hold: the hints and marks of a call with a
 key, and what is known only when a step ends."""
 

@@ -30,7 +30,7 @@ _MAX_CONTAINERS: Final = 256  # for each value
 _MAX_CHILDREN: Final = 64  # the last ones of a container, which are the likeliest to change
 _OTHER_DATA: Final = "it is now given other data"
 _ABSENT: Final = object()
-# Begins a change that has a secret. Workers of release 0.5.0 cannot read this item, so they park.
+# Begins a change that has a secret.
 _REDACTED: Final = [0, [["redacted", []]]]
 SEPARATOR: Final = "\0"  # between the parts of a path
 

@@ -148,6 +148,6 @@ def function_of(address: Address) -> str:
 
 
 def is_of_another_round(key: str, checkpoint: str) -> bool:
-    """Return whether an entry's key lacks this checkpoint mark. Older SDKs wrote no marks."""
+    """Return whether an entry's key lacks this checkpoint mark. Older journals have no marks."""
     found = address_in(key)
     return found is None or marks_in(found[0].hints.marks).checkpoint != checkpoint

@@ -286,11 +286,6 @@ async def insist(
         held.requests_in_flight -= 1
 
 
-def is_without_journal(error: Exception) -> bool:
-    """Return whether a write was refused because the cluster is below feature level 4."""
-    return isinstance(error, CoordError) and error.reason in ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
-
-
 def _meaning(error: CoordError) -> Exception:
     if error.reason in LOST_REASONS:
         return TaskCancelledError(f"the worker no longer holds the task: {error}")

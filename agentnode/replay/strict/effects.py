@@ -64,7 +64,7 @@ class EffectKeys:
                 " again, give the effect another key"
             )
             cause = ReturnCause.CHANGED_EFFECT
-            # A decision is recorded with its reason, and up to 0.7.0 every effect had that one.
+            # A decision is recorded with its reason, which in older journals is always that one.
             if self.correctable_entry(call) and reason not in self._past.kept_reasons:
                 reason, cause = f"{differs}. {REPEATABLE}", ReturnCause.REPEATABLE_EFFECT
             return Change(reason, cause=cause, differs_from=entry.number)

@@ -1,5 +1,5 @@
-"""Recognizes the records of releases up to 0.7.0, in which an `Iterable` arrived as an iterator and
-was no part of a call's data."""
+"""Reads stored data: the strict journals of releases up to 0.7.0, in which an `Iterable` arrived as
+an iterator and was no part of a call's data."""
 
 from __future__ import annotations
 

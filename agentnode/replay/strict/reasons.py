@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from agentnode.replay.execution.rules import cause_fields
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import APPROVAL, CHILD, Kind
 from agentnode.replay.strict.changes import described
@@ -137,7 +136,7 @@ def _other_data(visit: Visit, record: Stored) -> str:
 def note_of(change: Change, past: Past, run: Run) -> dict[str, Any]:
     """Return the content of the note."""
     note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": run.source}
-    note |= cause_fields(run.held.claim.feature_level, change.cause, change.differs_from)
+    note |= {"cause": str(change.cause), "differs_from": change.differs_from}
     if (first := change.first) is None:
         return note | _NO_RERUN
     start = first.number or first.position

@@ -1,4 +1,4 @@
-"""Recognizes the digests that workers on Python 3.11 to 3.13 have recorded for a few values.
+"""Reads stored data: the digests that workers on Python 3.11 to 3.13 recorded for a few values.
 
 `Optional[int]` and `int | None` had different classes there, and only the first was data. Both are
 now one class, so a value no longer shows how it was written, and the journal has to decide."""

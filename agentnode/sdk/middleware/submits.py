@@ -3,36 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
-from typing import Final, TypeVar
-from weakref import WeakSet
+from typing import TypeVar
 
-from agentnode.base.logs import get_logger
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.current import current_context
 from agentnode.sdk.middleware.chain import Chain, Interrupted, log_failure
 from agentnode.sdk.middleware.layers import bound
 from agentnode.sdk.middleware.operation import Middleware, Operation
 from agentnode.sdk.middleware.scope import AttemptScope, current_scope
-from coord.client import Client, CoordError
 from coord.common.tracing.baggage import CLEARED, encode_baggage, with_baggage
-from coord.core.base.levels import BAGGAGE_LEVEL
 
 _T = TypeVar("_T")
 
-_LEVEL_TIMEOUT_MS: Final = 1_000
-_DROPPED: Final = (
-    f"the cluster drops op.baggage below feature level {BAGGAGE_LEVEL}: upgrade every node, then"
-    " run `coord cluster level raise`"
-)
-_checked: Final[WeakSet[Client]] = WeakSet()
-
 
 def around_submit(
-    middleware: Sequence[Middleware],
-    name: str,
-    send: Callable[[], Awaitable[_T]],
-    connect: Callable[[], Awaitable[Client]] | None = None,
+    middleware: Sequence[Middleware], name: str, send: Callable[[], Awaitable[_T]]
 ) -> Awaitable[_T]:
     """Call `send` inside the middleware of the agent that declares the task or workflow."""
     if not middleware:
@@ -42,21 +27,9 @@ def around_submit(
         scope = current_scope.get() or AttemptScope((), context._run)
 
     async def send_with(baggage: str) -> _T:
-        if baggage and scope is None and connect is not None:
-            await _check_level(await connect())
         return await with_baggage(baggage, send())
 
     return _submit(middleware, scope, name, send_with)
-
-
-async def _check_level(client: Client) -> None:
-    """Warn once per client if its cluster is too old for baggage."""
-    if client in _checked:
-        return
-    _checked.add(client)
-    with suppress(CoordError):  # the submitter may not be allowed to ask
-        if (await client.cluster.level(timeout_ms=_LEVEL_TIMEOUT_MS)).level < BAGGAGE_LEVEL:
-            get_logger("agentnode").warning(_DROPPED)
 
 
 async def around_child(scope: AttemptScope, name: str, send: Callable[[str], Awaitable[_T]]) -> _T:
@@ -78,8 +51,6 @@ async def _submit(
         await chain.enter()
         if operation.baggage != inherited:
             baggage = encode_baggage(operation.baggage) or CLEARED
-            if scope is not None and scope.run.held.claim.feature_level < BAGGAGE_LEVEL:
-                scope.run.warn_once("baggage", _DROPPED)
         else:  # encoding the header of another program again could exceed the limit
             baggage = "" if scope is None else scope.run.held.claim.baggage
         result = await send(baggage)

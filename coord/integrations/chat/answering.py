@@ -107,8 +107,7 @@ class Answering:
         return text_of(Exchange.from_record(record).parts)
 
     async def _read_history(self, count: int) -> list[dict[str, Any]] | dict[str, Any]:
-        """Return the earlier turns. Where that is all, they have the form that a worker of release
-        0.4.0 can replay."""
+        """Return the earlier turns. Without details, the recorded form is a plain list."""
         if self._ctx.labels.get(CHAT_LABEL) != self._name:
             raise PermanentError(
                 f"a turn needs the label {CHAT_LABEL}={self._name}: submit it through its function,"
@@ -125,7 +124,7 @@ class Answering:
                 break
         earlier, summary = await summarized(conversation, conversation.before(own), count)
         records = [one.record() for one in earlier]
-        if not conversation.needs_new_worker:
+        if not conversation.has_details:
             return records
         known = conversation.records.all
         names = sorted(conversation.records.hidden() & known.keys(), key=position)

@@ -71,8 +71,8 @@ class Conversation:
         return [one for one in self.turns if one.status == "running"]
 
     @property
-    def needs_new_worker(self) -> bool:
-        """True if a worker of release 0.4.0 would give its handler another history."""
+    def has_details(self) -> bool:
+        """True if a loaded turn has attachments or a summary, or replaces other turns."""
         return any(one.files or one.replaces or one.summary for one in self.records.all.values())
 
     def before(self, turn: Exchange) -> list[Exchange]:

@@ -76,8 +76,7 @@ class Part(NamedTuple):
         return self._replace(state="failed", output=NO_RESULT, approval="")
 
     def record(self) -> dict[str, Any]:
-        """Return the JSON data that is stored. Release 0.4.0 takes an unknown kind for a tool call,
-        so reasoning is stored as data."""
+        """Return the JSON data that is stored. Reasoning is stored as a part of the kind "data"."""
         if self.kind == "reasoning":
             return self._replace(kind="data", name="reasoning", value={"text": self.value}).record()
         return self._asdict()

@@ -94,8 +94,8 @@ class _Request(NamedTuple):
             "files": [*map(digest_of, self.files)],
         }
         details = {name: value for name, value in details.items() if value}
-        # A worker of release 0.4.0 rejects this argument, and so leaves the turn to a newer one.
-        extra = {"details": details} if details or conversation.needs_new_worker else {}
+        # An empty value is part of the stored payload too, which a repeated request must match.
+        extra = {"details": details} if details or conversation.has_details else {}
         # Replacements share a key while the last turn is the same, so only one of them starts.
         name = f"/{old[-1].task_id}" if old else message.id
         key = "chat/" + sha256(f"{conversation.topic}/{name}".encode()).hexdigest()

@@ -1,8 +1,8 @@
 """Reads a bounded part of a conversation's topic, from its end, and merges each turn's records.
 
 The key of a message says what it is, so a reader can skip attachments without downloading them.
-Release 0.4.0 wrote no keys, and parses every message as a turn. An attachment or a summary is
-therefore an extra field in a copy of its turn's first record, which that release ignores."""
+A message without a key is a turn. An attachment or a summary is an extra field in a copy of its
+turn's first record."""
 
 from __future__ import annotations
 
@@ -245,7 +245,7 @@ class Records:
             self._best[name], best, other = offset, turn, known
         else:
             best, other = known, turn
-        # Release 0.4.0 drops these fields when it records that a turn was stopped or has failed.
+        # An older record of a stopped or failed turn may lack these fields.
         self.all[name] = best._replace(
             files=best.files or other.files, replaces=best.replaces or other.replaces
         )

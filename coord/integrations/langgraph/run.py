@@ -26,7 +26,6 @@ from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
     ask_person,
     distinct_steps,
-    has_level,
     is_from_file,
     is_kept,
     is_offline,
@@ -45,7 +44,6 @@ from agentnode.handler.adapters import (
     write_aside,
 )
 from coord.client.durations import Duration
-from coord.core.base.levels import PAUSED_GRAPHS_LEVEL
 from coord.integrations.langgraph.answers import AnswerGuard, SkippedQuestionError, as_json
 from coord.integrations.langgraph.files import continue_files, guard_files
 from coord.integrations.langgraph.fingerprint import Fingerprint, fingerprint_of
@@ -228,7 +226,7 @@ class _Run:
     owns_thread: bool
     turns: int = 0
     was_paused: bool = False  # the last turn
-    asking_code: Fingerprint | None = None  # that of the last turn; release 0.3.0 recorded none
+    asking_code: Fingerprint | None = None  # that of the last turn, if its record has one
     questions: dict[str, Any] = field(default_factory=dict)  # as last shown, by interrupt ID
 
     @property
@@ -248,9 +246,8 @@ class _Run:
         try:
             return await guarded._turn(answers)
         except GraphPausedError:
-            if has_level(self.ctx, PAUSED_GRAPHS_LEVEL):  # a worker of 0.7.0 cannot read this turn
-                await write_aside(self.ctx, "the paused graph", self.turns)
-            # No "interrupts": an older worker would take an empty list for the graph's end.
+            await write_aside(self.ctx, "the paused graph", self.turns)
+            # No "interrupts": an empty list stands for the graph's end.
             return {"paused": True}
         except AttributeError as error:
             if error.name != "_put_checkpoint_fut":

@@ -61,7 +61,7 @@ class CoordSaver(BaseCheckpointSaver):
     `SafeSerializer`), and `serde` replaces that serializer. All keys start with `prefix`.
 
     With `incremental`, a large value that grows, such as a list of messages, is not uploaded again
-    for each checkpoint. Every process that reads such a thread needs release 0.7.0 or later.
+    for each checkpoint.
     """
 
     def __init__(

@@ -34,7 +34,6 @@ from coord.client import (
     TxnResult,
 )
 from coord.common.threads import LANGGRAPH, Thread, Writers
-from coord.core.base.levels import CHECKPOINT_PIECES_LEVEL
 from coord.integrations.keys import path
 from coord.integrations.writers import Writer
 
@@ -53,7 +52,7 @@ class Value(NamedTuple):
 
     An incremental saver stores a value that has grown at its end in `pieces`. These blobs hold
     consecutive parts of it, each preceded by `_HEAD` bytes that do not count. `data` then has the
-    value's first `_HEAD` bytes and its end, compressed. Release 0.6.0 rejects such a value."""
+    value's first `_HEAD` bytes and its end, compressed."""
 
     form: str
     size: int
@@ -206,16 +205,13 @@ class Storage:
             if len(patch) <= INLINE_BYTES:
                 return Value(form, len(data), patch, old.blob)
         kept, start = _shared_pieces(old, data) if old and self._incremental else ([], 0)
-        if old and kept and (old.pieces or await self._allows_pieces()):
+        if old and kept:
             if len(end := data[start + _HEAD :]) > INLINE_BYTES:
                 kept, end = [*kept, await self._upload(thread, data[start:])], b""
             short = zstandard.compress(data[:_HEAD] + end, _FAST_LEVEL)
             return Value(form, len(data), short, pieces=tuple(kept))
         self._remember(name := await self._upload(thread, data), data)
         return Value(form, len(data), blob=name)
-
-    async def _allows_pieces(self) -> bool:
-        return (await self.client.cluster.level()).level >= CHECKPOINT_PIECES_LEVEL
 
     async def _upload(self, thread: str, data: bytes) -> str:
         name = uuid.uuid4().hex + (_label(data) if self._incremental else "")

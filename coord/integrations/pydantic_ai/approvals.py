@@ -53,7 +53,7 @@ class Approvals:
             elif signal_of(key).encode() in data and (record := json.loads(data))["calls"]:
                 request = _Request(record, list(record["calls"]), record["answer"])
                 note_read(steps.ctx, key)
-                # Release 0.3.0 did not record the turn.
+                # An older record does not name its turn.
                 self._requests.setdefault(record.get("turn", turn), []).append(request)
         if signals := tuple(
             one.record["signal"] for turn in self._requests.values() for one in turn

@@ -14,7 +14,6 @@ from agentnode.replay.default.changes.comparison import Visit
 from agentnode.replay.default.changes.facts import WAITS, Fact, is_commitment
 from agentnode.replay.default.changes.past import Past
 from agentnode.replay.default.changes.verifier import Role
-from agentnode.replay.execution.rules import cause_fields
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.arguments import changed_argument
 from agentnode.replay.journal.call import APPROVAL, Kind
@@ -169,7 +168,8 @@ def note_of(change: Change, past: Past, run: Run, source: str) -> dict[str, Any]
     later = past.open_facts(first.marks.scope, past.horizon) if first else ()
     return {
         "reason": change.reason,
-        **cause_fields(run.held.claim.feature_level, change.cause, change.differs_from),
+        "cause": str(change.cause),
+        "differs_from": change.differs_from,
         "pairs": [{"call": str(visit), "recorded": fact.position} for visit, fact in pairs],
         "later": [fact.position for fact in later if fact not in paired],
         **(_rerun(first, past, run.history) if first else _NO_RERUN),

@@ -24,7 +24,6 @@ from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
-from coord.core.base.levels import CHANGED_CHATS_LEVEL
 
 _UNCHANGED: Final = (str, int, bool, bytes)  # by a round trip
 _VARIES: Final = (
@@ -103,8 +102,6 @@ class StrictChecks(Checks):
         """An effect has happened, so its outcome is recorded together with the mistake."""
         if isinstance(what, list):  # this is a mistake only if a replay uses the chat again
             self._run.warn_once(_CHAT, reason := _CHAT.format(call))
-            if self._run.held.claim.feature_level < CHANGED_CHATS_LEVEL:
-                return ()
             return [Aside.CHATS.item(slot, json.dumps([what, None, reason]).encode())]
         wrapper = "an effect" if call.kind is Kind.EFFECT else "a step"
         text = (

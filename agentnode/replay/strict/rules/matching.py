@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
-from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.interpreter.functions import place_of
 from agentnode.interpreter.stack import calling_site
@@ -55,7 +54,6 @@ from agentnode.replay.strict.rules.threads import ThreadChecks
 from agentnode.replay.strict.sharing import Sharing
 from coord.client.journal_types import STRICT_HINT
 from coord.client.serializer.readers import on_iterable
-from coord.core.base.levels import STRICT_LEVEL
 
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
@@ -97,11 +95,6 @@ class StrictRules(Rules):
 
     async def load(self, entries: Sequence[JournalEntry]) -> None:
         claim = self._run.held.claim
-        if claim.feature_level < STRICT_LEVEL and self._run.services.hold is None:
-            raise HeldBackError(
-                f"strict=True needs feature level {STRICT_LEVEL}, and the cluster is below it:"
-                " upgrade every node, then run `coord cluster level raise`"
-            )
         if claim.handover is not None:
             await pause_loading(entries)
             self.gate.past = Past(entries, self.history, claim.handover, self.source)

@@ -68,7 +68,7 @@ class Transcript:
         return any(self.has_removed(one.task_id) for one in self._up_to(owners))
 
     def with_owners(self, entries: Sequence[Stored]) -> list[str]:
-        """Return the owner of each entry. Release 0.4.0 noted none, so the entries before the first
+        """Return the owner of each entry. Older entries name none, so those before the first
         owner are matched with the turns by their questions, newest first."""
         owners = [one.owner for one in entries]
         noted = {one.owner for one in entries if one.question is not None}
