@@ -28,6 +28,7 @@ from coord.common.machine import usable_cpus
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import decimal, whole
 from coord.common.terminal.text import counted
+from coord.core.base.levels import LOWEST_LEVEL
 
 MIN_NODES, MAX_NODES = 3, 7
 _DRAWN = (RAFT, SWARM)  # profiles in which each seed draws its own settings
@@ -68,6 +69,7 @@ def simulate_seeds(
         int | None,
         whole(
             "--level",
+            low=LOWEST_LEVEL,
             high=MAX_LEVEL,
             help="Feature level.",
             show_default="the highest for most seeds",

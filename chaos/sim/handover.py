@@ -9,7 +9,6 @@ from chaos.sim.nodes.base import CLOCK_ERROR_MS, FIRST_WALL_MS
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import RELATIVE, STORES
 from chaos.sim.stage import Stage
-from coord.core.base.levels import VITALS_LEVEL
 from coord.replication.host.status import alarms_of
 from coord.replication.port import CLOCK_ALARM, PORT_ALARM, DiskFault
 
@@ -25,7 +24,7 @@ class HandoverChecks:
     def __init__(self, world: Stage) -> None:
         self._world = world
         faults = world.plan.faults
-        kinds = (*STORES, *RELATIVE) if world.plan.level >= VITALS_LEVEL else STORES
+        kinds = (*STORES, *RELATIVE)
         self._fault = faults[0] if len(faults) == 1 and faults[0].kind in kinds else None
         self._leaders: list[str] = []
 

@@ -244,7 +244,7 @@ class Invariants:
         self.values.update((ref.key, stored) for ref, stored in applied.values)
         self._time(term, data)
         commands = [request.command for request in batch.requests]
-        wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
+        wrong = self._revocations.check(batch.requests, applied.replies)
         wrong = wrong or self._admission.check(self.machine.state, commands)
         if wrong := wrong or self._locks.check(self.machine, batch, applied):
             raise Violation(f"after entry {index}, {wrong}")

@@ -12,17 +12,7 @@ from enum import StrEnum
 from random import Random
 
 from coord.common.advice import command_line
-from coord.core.base.levels import (
-    AUTH_LEVEL,
-    CHANGED_REPLAY_LEVEL,
-    CONTROLS_LEVEL,
-    HIGHEST_LEVEL,
-    MAILBOXES_LEVEL,
-    RUN_LOCKS_LEVEL,
-    SHARED_LOCKS_LEVEL,
-    TOPICS_LEVEL,
-    WORKFLOW_LEVEL,
-)
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 
 HARDENED = "hardened"
 STOCK = "stock"
@@ -52,16 +42,8 @@ STORES = (
 )  # fmt: skip
 RELATIVE = ("log_slow", "port_blocked", "clock_wrong")  # seen only by comparing nodes
 EVERYTHING = (*KILLS, *LINKS, *LOAD, *DISKS, *TIMES, *POWER, "transfer")
-# The workloads that have their own kind of client, with the feature level that each needs.
-CLIENT_LEVELS = {
-    "controls": CONTROLS_LEVEL,
-    "grants": SHARED_LOCKS_LEVEL,
-    "half-open": 0,
-    "mailboxes": MAILBOXES_LEVEL,
-    "operators": CHANGED_REPLAY_LEVEL,
-    "run-locks": RUN_LOCKS_LEVEL,
-    "topics": TOPICS_LEVEL,
-}
+# The workloads that have their own kind of client.
+OWN_CLIENTS = ("controls", "grants", "half-open", "mailboxes", "operators", "run-locks", "topics")
 
 
 class Moment(StrEnum):
@@ -238,9 +220,8 @@ PIPELINES = (3, 40)
 MAX_WAITING = (40, 1_000)
 MAX_PENDING = (4, 4_096)
 MAX_LEVEL = HIGHEST_LEVEL
-RELEASED_LEVELS = (0, 7, 8, 9, 10, 11, 12, 13, 14)  # of clusters that have not been upgraded
-RELEASED_SHARE = 0.1  # share of the seeds that run at one of these instead of the highest level
-GUARDED_SHARE = 0.7  # share of the seeds in which access rules are enforced, if the level has them
+LOWEST_SHARE = 0.1  # share of the seeds that run at the lowest level instead of the highest
+GUARDED_SHARE = 0.7  # share of the seeds in which access rules are enforced
 MIXED = (
     "everything",
     "everything",
@@ -289,7 +270,8 @@ class SimPlan:
     chunk_bytes: int = 700
     lease_s: float = 0.0
     seal_after_ms: int = 0
-    level: int = HIGHEST_LEVEL  # the first leader raises the cluster to this feature level
+    level: int = HIGHEST_LEVEL  # the feature level of the nodes' build, and of the cluster
+    raise_at_s: float | None = None  # if set, the cluster has the lowest level until then
     guarded: bool = False  # whether the rules of access hold
     pipeline: int = 40  # entries in flight
     max_waiting: int = 1_000  # requests that wait for their entry
@@ -327,7 +309,10 @@ class SimPlan:
             ("--nodes", self.nodes),
             ("--engine", self.engine),
             ("--profile", self.profile),
-            ("--level", self.level if self.engine == HARDENED or self.level else None),
+            (
+                "--level",
+                self.level if self.engine == HARDENED or self.level > LOWEST_LEVEL else None,
+            ),
             ("--keep", None if self.kept is None else ",".join(map(str, self.kept)) or "none"),
         )
 
@@ -353,7 +338,7 @@ def make_plan(
         mixed = "members"
     chosen = profile if isinstance(profile, Profile) else PROFILES[profile or mixed]
     if level is None:
-        level = _level_of(seed, nodes, chosen) if engine == HARDENED else 0
+        level = _level_of(seed, nodes, chosen) if engine == HARDENED else LOWEST_LEVEL
     plan = SimPlan(
         seed=seed,
         engine=engine,
@@ -376,15 +361,14 @@ def make_plan(
         spares=chosen.spares,
         large=chosen.large,
         values=chosen.values,
-        workflows=chosen.workflows or _work_share(seed, nodes, level),
+        workflows=chosen.workflows or Random(f"work/{seed}/{nodes}").choice(WORK_SHARES),
         chunk_bytes=chosen.chunk_bytes,
         lease_s=chosen.lease_s,
         seal_after_ms=chosen.seal_after_ms,
         features=chosen.features,
         level=level,
-        guarded=level >= AUTH_LEVEL
         # Simulated users have no right to erase, and revoking them would keep the cluster busy.
-        and {"operators", "quiet"}.isdisjoint((chosen.name, *chosen.features))
+        guarded={"operators", "quiet"}.isdisjoint((chosen.name, *chosen.features))
         and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
     )
     if engine == HARDENED:
@@ -393,7 +377,7 @@ def make_plan(
 
 
 def _level_of(seed: int, nodes: int, profile: Profile) -> int:
-    """Draw a feature level: usually the highest, sometimes that of a release."""
+    """Draw a feature level: usually the highest, sometimes the lowest."""
     rng = Random(f"level/{seed}/{nodes}")
     at_highest = profile.workflows or profile.name in (
         "controls",
@@ -406,13 +390,7 @@ def _level_of(seed: int, nodes: int, profile: Profile) -> int:
         "topics",
         "watches",
     )
-    if at_highest or rng.random() >= RELEASED_SHARE:
-        return HIGHEST_LEVEL
-    return rng.choice(RELEASED_LEVELS)
-
-
-def _work_share(seed: int, nodes: int, level: int) -> float:
-    return Random(f"work/{seed}/{nodes}").choice(WORK_SHARES) if level >= WORKFLOW_LEVEL else 0.0
+    return HIGHEST_LEVEL if at_highest or rng.random() >= LOWEST_SHARE else LOWEST_LEVEL
 
 
 def _with_bounds(plan: SimPlan) -> SimPlan:

@@ -41,11 +41,11 @@ class Probes:
         self._committed_by: set[str] = set()
         self.served_at = -1.0  # when the latest acknowledged write was sent
         stage.clock.after(0, self._probe)
-        stage.clock.at(stage.plan.storm_s, self._raise_level)
+        if stage.plan.raise_at_s is not None:
+            stage.clock.at(stage.plan.raise_at_s, self._raise_level)
 
     def _raise_level(self) -> None:
-        """Act as the operator of a cluster that took data while a founder was absent, and then lost
-        its leader. It stays at level 0, which refuses most workloads, until the level is raised."""
+        """Act as the operator who completes an upgrade, and repeats that until it succeeds."""
         stage = self._stage
 
         def request(service: Service) -> None:
@@ -54,7 +54,7 @@ class Probes:
 
         if stage.invariants.machine.state.level < stage.plan.level:
             stage.clock.after(0.1, self._raise_level)
-            if stage.invariants.machine.revision and (leader := stage.leader()) is not None:
+            if (leader := stage.leader()) is not None:
                 leader.request(request)
 
     def _probe(self) -> None:

@@ -66,8 +66,7 @@ def workload_plan(
     rng = Random(f"search/{seed}")
     size, named = rng.choice(_NODES), rng.choice(_NAMED)
     if profile is None and engine == HARDENED:
-        # Only a swarm adapts its workloads to a given level.
-        profile = SWARM if level is not None or rng.random() < _SWARM_SHARE else named
+        profile = SWARM if rng.random() < _SWARM_SHARE else named
     if profile == SWARM:
         return swarm_plan(seed, nodes=nodes or size, level=level)
     return make_plan(seed, nodes=nodes or size, engine=engine, profile=profile, level=level)

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from coord.core.auth.authorize import valid_grants
-from coord.core.base.levels import STOPPING_LEVEL
 from coord.core.batch import Reply, Request
 from coord.core.locks.blocks import BlockId
 from coord.core.locks.commands import ReleaseLock
@@ -53,8 +52,6 @@ class StopChecks:
         self, state: State, executed: Sequence[Executed], held: _Locks, told: _Locks
     ) -> list[str]:
         """Return what is wrong after an entry. `told` are the `held` locks that tasks know of."""
-        if state.level < STOPPING_LEVEL:
-            return []
         wrong = [
             one for key in [*self._attempts] for one in self._judge(state, executed, held, key)
         ]

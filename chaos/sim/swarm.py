@@ -15,19 +15,18 @@ from random import Random
 from typing import Final, TypeVar
 
 from chaos.sim.plan import (
-    CLIENT_LEVELS,
     DISKS,
     KILLS,
     LEADER,
     LINKS,
+    LOWEST_SHARE,
     MAX_LEVEL,
     MAX_PENDING,
     MEMBERS,
+    OWN_CLIENTS,
     PIPELINES,
     POWER,
     RELATIVE,
-    RELEASED_LEVELS,
-    RELEASED_SHARE,
     STORES,
     SWARM,
     TIMES,
@@ -39,38 +38,27 @@ from chaos.sim.plan import (
     SimPlan,
     make_plan,
 )
-from coord.core.base.levels import (
-    ADOPT_ON_MOVE_LEVEL,
-    CHILDREN_LEVEL,
-    EXIT_HANDLERS_LEVEL,
-    KEY_LEASES_LEVEL,
-    ORDERED_KEYS_LEVEL,
-    RESUME_LEVEL,
-    SCHEDULES_LEVEL,
-    VALUES_LEVEL,
-)
+from coord.core.base.levels import LOWEST_LEVEL
 
 _T = TypeVar("_T")
 
 FAULT_GROUPS: Final = (KILLS, LINKS, DISKS, TIMES, POWER, STORES, RELATIVE)
-# Each feature is named after the profile that has it: the level that it needs, and its share of
-# the seeds.
+# Each feature is named after the profile that has it, and has this share of the seeds.
 FEATURES: Final = {
-    **{name: (level, 0.14) for name, level in CLIENT_LEVELS.items()},
-    "bad-stores": (0, 0.3),
-    "children": (CHILDREN_LEVEL, 0.15),
-    "leader-lease": (0, 0.2),
-    "mailboxes": (ADOPT_ON_MOVE_LEVEL, 0.14),  # below it, a move can give an agent two instances
-    "members": (0, 0.5),
-    "order": (ORDERED_KEYS_LEVEL, 0.15),
-    "resume": (RESUME_LEVEL, 0.15),
-    "schedules": (SCHEDULES_LEVEL, 0.1),
-    "sealing": (12, 0.15),
-    "segments": (0, 0.8),
-    "sizes": (0, 0.02),
-    "values": (VALUES_LEVEL, 0.3),
-    "watches": (KEY_LEASES_LEVEL, 0.3),
-    "workflows": (EXIT_HANDLERS_LEVEL, 0.25),
+    **dict.fromkeys(OWN_CLIENTS, 0.14),
+    "bad-stores": 0.3,
+    "children": 0.15,
+    "leader-lease": 0.2,
+    "members": 0.5,
+    "order": 0.15,
+    "resume": 0.15,
+    "schedules": 0.1,
+    "sealing": 0.15,
+    "segments": 0.8,
+    "sizes": 0.02,
+    "values": 0.3,
+    "watches": 0.3,
+    "workflows": 0.25,
 }
 # An episode usually opens with a fault that leaves its victim running, but behind the others.
 _OPENINGS: Final = (
@@ -94,22 +82,24 @@ _MOMENT_SHARES: Final = {
 }
 _INTERRUPTIONS: Final = ("kill", "power_cut", "power_at_write", "isolate", "isolate")
 _CLIENTS_PER_WORKLOAD: Final = 2
+_RAISED_SHARE: Final = 0.1  # of the seeds, in which an operator raises the level during the faults
 
 
 def swarm_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPlan:
     """Return the plan of a seed. Without a feature level, the seed chooses one."""
     rng = Random(f"swarm/{seed}/{nodes}")
-    drawn = rng.choice(RELEASED_LEVELS) if rng.random() < RELEASED_SHARE else MAX_LEVEL
+    drawn = LOWEST_LEVEL if rng.random() < LOWEST_SHARE else MAX_LEVEL
     level = drawn if level is None else level
-    features = [
-        name for name, (since, share) in FEATURES.items() if rng.random() < share and level >= since
-    ]
+    features = [name for name, share in FEATURES.items() if rng.random() < share]
     if "controls" in features and "run-locks" in features:
         features.remove("run-locks")  # `controls` extends it, on the same queue
     profile = _draw_profile(rng, tuple(features))
     plan = make_plan(seed, nodes=nodes, profile=profile, level=level)
     if rng.random() < 0.7:  # tight limits keep an isolated leader's log from diverging far
         plan = replace(plan, pipeline=max(PIPELINES), max_pending=max(MAX_PENDING))
+    raising = Random(f"raise/{seed}/{nodes}")
+    if level > LOWEST_LEVEL and raising.random() < _RAISED_SHARE:
+        plan = replace(plan, raise_at_s=raising.uniform(0, plan.storm_s))
     return replace(plan, faults=_draw_faults(FaultWriter(rng, profile, plan)))
 
 
@@ -130,7 +120,7 @@ def _draw_profile(rng: Random, features: tuple[str, ...]) -> Profile:
         twice=rng.choice((0.0, 0.01)),
         distance=rng.choice((1.0, 1.0, 1.0, 5.0)),
         max_items=rng.choice((1, 4)),
-        clients=_CLIENTS_PER_WORKLOAD * (1 + sum(name in CLIENT_LEVELS for name in features)),
+        clients=_CLIENTS_PER_WORKLOAD * (1 + sum(name in OWN_CLIENTS for name in features)),
         think_s=rng.choice((0.08, 0.25, 0.5)),
         calm_s=9.0 if "watches" in features else 7.0 if "schedules" in features else 6.0,
         spares=2 if "members" in features else 0,

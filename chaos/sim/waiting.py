@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from coord.core.base.levels import OUTLASTING_LEVEL
 from coord.core.locks.blocks import BlockId
 from coord.core.locks.commands import ReleaseLock
 from coord.core.run_locks.commands import EnterLock
@@ -37,8 +36,6 @@ class WaitChecks:
 
     def check(self, state: State, commands: Sequence[Any], held: _Locks, told: _Locks) -> list[str]:
         """Return what is wrong after an entry. `told` are the `held` locks that tasks know of."""
-        if state.level < OUTLASTING_LEVEL:
-            return []
         calls = [*self._calls, *self._new_calls(state, commands)]
         self._calls = [one for one in calls if _is_awaited(state, commands, one)]
         holders = {(at[0], name) for at, name in held.items()}

@@ -22,7 +22,7 @@ from chaos.sim.links import SimNetwork
 from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
-from chaos.sim.plan import CLIENT_LEVELS, HARDENED, SINGLE_FAULT, SWARM, Moment, SimPlan
+from chaos.sim.plan import HARDENED, SINGLE_FAULT, SWARM, Moment, SimPlan
 from chaos.sim.probes import Probes
 from chaos.sim.promises import Promises, history_digest
 from chaos.sim.rare_states import RareState, RareStates
@@ -118,11 +118,7 @@ class World:
             twice=plan.twice,
             use_list=plan.engine == HARDENED,
         )
-        kinds = [
-            kind
-            for name, kind in _CLIENTS.items()
-            if plan.has(name) and plan.level >= CLIENT_LEVELS.get(name, 0)
-        ]
+        kinds = [kind for name, kind in _CLIENTS.items() if plan.has(name)]
         if not kinds or plan.profile == SWARM:
             kinds.append(SimClient)
         self.clients = [

@@ -50,8 +50,7 @@ class LimitsWorkload(Workload):
         self._numbers = itertools.count()
 
     async def prepare(self, around: Surroundings) -> None:
-        """Set the limit. A new cluster does so once its first leader has raised the feature
-        level."""
+        """Set the limit."""
         process = self.process(around)
         deadline = asyncio.get_running_loop().time() + SET_WITHIN_S
         async with around.connect(f"{self.name}-set") as client:

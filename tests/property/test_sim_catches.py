@@ -16,7 +16,7 @@ from chaos.sim.world import World
 from coord.core import machine as core_machine
 from coord.core.auth.state import AuthTables
 from coord.core.base.context import Context
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.batch import Applied, Batch
 from coord.core.journal import commands as journal
@@ -531,8 +531,8 @@ FIRST = {
 }  # fmt: skip
 SEARCHED = 60
 
-# These bugs of replication show under rare schedules only. Their seeds run at level 0, whose
-# histories do not change with new rules.
+# These bugs of replication show under rare schedules only. Their seeds run at the lowest level,
+# whose histories do not change with new rules.
 RARE = {"reads": 29, "undone changes": 260, "one change": 29}
 
 QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
@@ -546,7 +546,8 @@ QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
 def test_a_broken_promise_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     breakage, words, profile = BROKEN[name]
     breakage(monkeypatch)
-    first, level = (RARE[name], 0) if name in RARE else (FIRST.get(name, 0), HIGHEST_LEVEL)
+    first = (FIRST | RARE).get(name, 0)
+    level = LOWEST_LEVEL if name in RARE else HIGHEST_LEVEL
     seen = set()
     for seed in range(first, first + SEARCHED):
         failure = run_seed(seed, profile=profile, level=level).failure

@@ -12,12 +12,12 @@ from chaos.sim.runner import run_one
 from chaos.sim.search import search_plan
 from chaos.sim.world import World
 from coord.core.auth.queries import guarded
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.tasks.records import serial_of
 from tests.support.effort import seeds
 from tests.support.sim import run_seed, told
 
-# Seeds that reach what was found once, at level 0: each fails when that defect is put back. They
+# Seeds that reach what was found once: each fails when that defect is put back. They
 # must stay clean: (seed, nodes, profile).
 FOUND: list[tuple[int, int, str | None]] = [
     (1, 3, "bad-starts"),  # killed between a failed sync and the cut of what it left
@@ -63,6 +63,16 @@ def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
 
 
 @pytest.mark.slow
+def test_the_level_is_raised_during_a_run() -> None:
+    plans = (search_plan(seed, nodes=3, profile="swarm") for seed in range(100))
+    plan = next(one for one in plans if one.raise_at_s is not None)
+    world, levels = World(plan), []
+    world.clock.at(plan.raise_at_s, lambda: levels.append(world.invariants.machine.state.level))
+    assert world.run().failure is None
+    assert [*levels, world.invariants.machine.state.level] == [LOWEST_LEVEL, HIGHEST_LEVEL]
+
+
+@pytest.mark.slow
 def test_a_seed_of_five_nodes_is_clean() -> None:
     assert_clean(0, nodes=5)
 
@@ -96,7 +106,7 @@ def test_every_profile_is_clean(profile: str, seed: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes", "profile"), FOUND)
 def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None) -> None:
-    report = run_seed(seed, nodes=nodes, profile=profile, level=0)
+    report = run_seed(seed, nodes=nodes, profile=profile, level=LOWEST_LEVEL)
     assert report.failure is None, told(report)
 
 
@@ -105,8 +115,3 @@ def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None)
 def test_an_entry_that_is_proposed_twice_is_not_taken_for_a_jump_of_time(seed: int) -> None:
     report = run_one(search_plan(seed, nodes=3, profile="swarm", level=14))
     assert report.failure is None, told(report)
-
-
-@pytest.mark.long
-def test_a_gang_before_its_feature_level_is_not_taken_for_a_repeated_submit() -> None:
-    assert_clean(21, profile="leader-lease", level=4)

@@ -1,4 +1,4 @@
-"""The profile `raft` catches each bug that release 0.8.0 had in membership changes and rebuilds.
+"""The profile `raft` catches each known bug in membership changes and rebuilds.
 
 These tests script the faults that a bug needs. `python -m tests.support.membership_bugs` shows that
 the search finds such faults by itself.

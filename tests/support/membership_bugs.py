@@ -1,4 +1,4 @@
-"""The bugs that release 0.8.0 had in its own Raft rules, and a blind search for each.
+"""Bugs that coord once had in its own Raft rules, and a blind search for each.
 
     python -m tests.support.membership_bugs [--minutes 10] [--first-seed N] [NAME ...]
 
@@ -18,7 +18,7 @@ from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Membership
 from coord.replication.raft.membership import join_rules
 from coord.replication.raft.membership.join_protocol import JoinProtocol
-from coord.replication.raft.membership.join_rules import Decision, Facts
+from coord.replication.raft.membership.join_rules import Decision, Facts, Follow
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.progress import LeaderAccount
 from coord.storage.wal import JoinState, Standing
@@ -30,8 +30,12 @@ def answers_of_the_newest_list_admit(patch: pytest.MonkeyPatch) -> None:
     await_admission = join_rules._await_admission
 
     def by_answers(self_id: str, latest: Membership, answers: Mapping[str, Facts]) -> Decision:
-        older = {peer: replace(facts, admits=None) for peer, facts in answers.items()}
-        return await_admission(self_id, latest, older)
+        peers = [peer for peer in latest.voters if peer != self_id]
+        heard = [answers[peer] for peer in peers if peer in answers]
+        has_majority = sum(facts.votes for facts in heard) > len(latest.voters) // 2
+        if has_majority and (len(heard) == len(peers) or self_id not in latest.voters):
+            return Follow(max(facts.term for facts in heard))
+        return await_admission(self_id, latest, answers)
 
     patch.setattr(join_rules, "_await_admission", by_answers)
 

@@ -17,7 +17,7 @@ from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from chaos.sim.nodes.value_store import LIMITS as VALUE_LIMITS
 from chaos.sim.plan import SimPlan
 from coord.core.base.access import ANONYMOUS
-from coord.core.base.levels import PLACEMENT_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied
 from coord.core.domain import Domain
@@ -26,15 +26,13 @@ from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
-from coord.core.tasks.commands.submit import SubmitTasks
 from coord.node.codec.commands import Decode, decode, request_id
 from coord.node.codec.envelope import BatchCache, EnvelopeItem
-from coord.node.codec.kinds import KIND_LEVEL
 from coord.node.codec.principal import principal_in
 from coord.node.codec.row import Kind
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.driver import Driver, DriverLog
-from coord.node.runtime.errors import CallError, level_too_low
+from coord.node.runtime.errors import CallError
 from coord.node.runtime.matches import ClaimRequest
 from coord.node.runtime.proposer import ProposerLimits
 from coord.node.runtime.repeats import Repeats
@@ -191,7 +189,7 @@ class Service:
             self._leadership,
             self.scheduler,
             limits,
-            plan.level,
+            plan.level if plan.raise_at_s is None else LOWEST_LEVEL,
         )
         self.host.inner.on_applied(self.driver.on_applied)
         self.host.inner.on_restored(self.driver.on_restored)
@@ -215,7 +213,7 @@ class Service:
 
     def write(self, item: EnvelopeItem, done: Done, *, owner: str = "", hold_ms: int = 0) -> None:
         """Log a command and answer with its reply. `owner` identifies the client."""
-        if not self._port.leads():
+        if not self._serves():
             done(self._elsewhere())
             return
 
@@ -232,7 +230,7 @@ class Service:
     def claim(self, item: EnvelopeItem, wait_s: float, done: Done, *, owner: str = "") -> None:
         """Claim tasks. The claim is only logged if there is something to claim, and waits up to
         `wait_s` for that."""
-        if not self._port.leads():
+        if not self._serves():
             done(self._elsewhere())
             return
         command = self._build.decode(item.kind, item.raw)
@@ -258,13 +256,6 @@ class Service:
 
     def _submit(self, item: EnvelopeItem, owner: str, hold_ms: int) -> SimOutcome:
         command = self._build.decode(item.kind, item.raw)
-        level = self.host.inner.state.level
-        # As a real node does, in the first moments of a cluster.
-        if (needed := KIND_LEVEL.get(item.kind, 0)) > level:
-            raise level_too_low(type(command).__name__, level, needed)
-        # The tasks of a gang are equal, so they would look like one that was submitted twice.
-        if isinstance(command, SubmitTasks) and command.gang and level < PLACEMENT_LEVEL:
-            raise level_too_low("gang", level, PLACEMENT_LEVEL)
         gone_at = self.scheduler.time() + CALL_S
         outcome = self.driver.proposer.submit(
             item.kind,
@@ -286,7 +277,7 @@ class Service:
 
     def read(self, look: Callable[[State], Any], done: Done) -> None:
         """Answer with what `look` finds in the state, linearizably."""
-        if not self._port.leads():
+        if not self._serves():
             done(self._elsewhere())
             return
 
@@ -296,6 +287,10 @@ class Service:
 
         self._port.barrier(ready)
         self._port.flush()
+
+    def _serves(self) -> bool:
+        """A leader takes no request until it has raised the level of a new cluster."""
+        return self._port.leads() and self.host.inner.state.level >= LOWEST_LEVEL
 
     def _failed(self, error: BaseException) -> Outcome:
         if isinstance(error, NotLeaderError):

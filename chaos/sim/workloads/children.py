@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
-from coord.core.base.levels import CHILDREN_LEVEL
 from coord.core.children.state import ChildTables
 from coord.core.journal.state import Signals
 from coord.core.state import State
@@ -64,7 +63,7 @@ class Parenting:
 
     def __init__(self, plan: SimPlan, number: int, families: Families) -> None:
         self._rng = Random(f"children/{plan.seed}/{number}")
-        self._knows = plan.has("children") and plan.level >= CHILDREN_LEVEL
+        self._knows = plan.has("children")
         self._families = families
 
     def name_parent(self, request: Any, held: list[tuple[str, int]]) -> None:

@@ -1,4 +1,4 @@
-"""Exit handlers and the compensation of child workflows in simulated clusters, from level 8 on.
+"""Exit handlers and the compensation of child workflows in simulated clusters.
 
 Checked from the history of each workflow: after every ending, exactly the handlers that it calls
 for run, once each and one after the other, and none runs at any other time. A workflow that did not

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from chaos.sim.run_locks import GRANTED, open_blocks
 from chaos.sim.workloads.run_locks import QUEUE, LockMoves, Move, RunLocksClient
-from coord.core.base.levels import OUTLASTING_LEVEL
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from coord.core.tasks.states import DEAD
@@ -31,7 +30,7 @@ class ControlMoves(LockMoves):
         if tasks and not self.drains and rng.random() < 0.05:
             return TaskKind.PAUSE_TASK, pb.PauseTaskRequest(task_id=rng.choice(tasks[-12:]).task_id)
         kind, request = super().choose(state, session_id)
-        if kind is TaskKind.SUBMIT_TASKS and state.level >= OUTLASTING_LEVEL:
+        if kind is TaskKind.SUBMIT_TASKS:
             self._add_waits(state, request)
         return kind, request
 

@@ -1,8 +1,7 @@
 """The journals of simulated tasks, and the world outside, where effects happen.
 
 Simulated workers make steps and effects in tasks that they hold, and are lost at any point of it.
-They come with feature level 4. All draws come from a separate stream, and a plan below that level
-draws nothing, so its history stays as it was.
+All draws come from a separate stream.
 
 Checked: what was recorded once stays in the journal. A recorded step never runs again. An effect
 happens once; whoever comes later learns its outcome, or that nobody knows it.
@@ -26,8 +25,6 @@ from coord.core.journal.queries import journal_of, read_journal
 from coord.core.journal.state import Entry, EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
-from coord.node.codec.kinds import KIND_LEVEL
-from coord.node.codec.tasks.journal import JournalKind
 from coord.pb import journal_pb2 as pb
 
 _TURNS: Final = 0.4  # share of the operations of a worker that has a task
@@ -131,15 +128,13 @@ class Journaling:
     def __init__(self, plan: SimPlan, number: int, deeds: Deeds) -> None:
         self._rng = Random(f"journal/{plan.seed}/{number}")
         self._sizes = Sizes(plan, number)
-        self._writes = plan.level >= KIND_LEVEL[JournalKind.WRITE_JOURNAL]
         self._deeds = deeds
         self._known: dict[Held, _Known] = {}
         self._untold: list[pb.JournalItem] = []  # how effects have ended
 
     def acts(self, tasks: list[Held]) -> bool:
         """Return whether the next operation of the client is about a journal."""
-        can = self._writes and bool(tasks or self._untold)
-        return can and self._rng.random() < _TURNS
+        return bool(tasks or self._untold) and self._rng.random() < _TURNS
 
     def is_lost(self) -> bool:
         """Return whether the worker forgets its task now, as if it were killed."""

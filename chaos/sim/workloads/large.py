@@ -19,7 +19,6 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.scheduling import QUEUE
 from coord.common.pointers import CHUNK_BYTES, parse
 from coord.core.attachments.queries import chunk_of, find_blob, list_named
-from coord.core.base.levels import BLOBS_LEVEL, FILES_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, same_content
@@ -119,8 +118,7 @@ class Uploading:
 
     def __init__(self, plan: SimPlan, number: int, known: LargeValues) -> None:
         self._rng = Random(f"large/{plan.seed}/{number}")
-        self._is_on = plan.values and plan.level >= BLOBS_LEVEL
-        self._has_files = plan.level >= FILES_LEVEL
+        self._is_on = plan.values
         self._known = known
         self._name = f"blob{number}"
         self._following: Callable[[], Step] | None = None  # of an upload that has begun
@@ -143,7 +141,7 @@ class Uploading:
             return self._start(value)
         # Few contents, so that a deleted chunk often comes back while it is garbage.
         last = self._text(self._rng.randrange(6))
-        if held and self._has_files and what > 0.8:
+        if held and what > 0.8:
             return self._write_file(*held[0], last)
         chunks = (bytes(CHUNK_BYTES), last) if self._rng.random() < _TWO_CHUNKS else (last,)
         return self._write(chunks, 0, 0, value if what < 0.6 else 0)

@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
-from coord.core.base.levels import ORDERED_KEYS_LEVEL
 from coord.core.scheduling.needs import ORDERED
 from coord.core.state import State
 from coord.core.tasks.mail import served_mailbox
@@ -34,7 +33,7 @@ class Ordering:
 
     def __init__(self, plan: SimPlan, number: int) -> None:
         self._rng = Random(f"order/{plan.seed}/{number}")
-        self._knows = plan.has("order") and plan.level >= ORDERED_KEYS_LEVEL
+        self._knows = plan.has("order")
 
     def needs(self, needs: scheduling_pb2.Needs | None) -> scheduling_pb2.Needs | None:
         """Draw an ordered key for tasks with these needs."""

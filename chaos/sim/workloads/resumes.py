@@ -15,7 +15,6 @@ from typing import Any, Final
 
 from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.scheduling import QUEUE
-from coord.core.base.levels import RESUME_LEVEL
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.queries.views import EventInfo, WorkflowInfo, node_results
@@ -58,7 +57,7 @@ class Resuming:
 
     def __init__(self, plan: SimPlan, number: int) -> None:
         self._rng = Random(f"resume/{plan.seed}/{number}")
-        self.is_on = plan.has("resume") and plan.level >= RESUME_LEVEL
+        self.is_on = plan.has("resume")
 
     def next_request(self, workflow_id: str, value: int) -> tuple[Kind, Any] | None:
         """Draw a redrive, a retry or a fork of a workflow, or nothing."""

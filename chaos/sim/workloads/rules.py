@@ -1,8 +1,8 @@
 """The rules of access in simulated clusters: clients with names, and revocations while they work.
 
-This comes with feature level 5, in most of its runs. A *warden* makes the rules hold, gives every
-client a user and some of them a token, and takes these away and gives them back until the faults
-end. Half of the clients may not manage limits, queues and workflows.
+In most runs, a *warden* makes the rules hold, gives every client a user and some of them a token,
+and takes these away and gives them back until the faults end. Half of the clients may not manage
+limits, queues and workflows.
 
 Checked, for every entry: what a caller asks for that is revoked at that place of the log has no
 effect, and nobody else is refused as unknown. The account of who is revoked is kept from the
@@ -22,7 +22,6 @@ from chaos.sim.plan import SimPlan
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, DeleteUser, PutUser
 from coord.core.base.access import INTERNAL, NODE, TOKEN, USER, Principal
-from coord.core.base.levels import AUTH_LEVEL, CALLER_FIRST_LEVEL, HIGHEST_LEVEL, WORKFLOW_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands.match import Matched
@@ -83,8 +82,7 @@ class Warden:
         rng, clients = self._rng, range(self._plan.clients)
         secret_hash = sha256(b"root").digest()
         yield "", AuthKind.BOOTSTRAP, pb.BootstrapRequest(secret_hash=secret_hash), None
-        things = ["limit", "queue", *(["workflow"] if self._plan.level >= WORKFLOW_LEVEL else [])]
-        rules = [pb.Rule(verb="manage", thing=thing) for thing in things]
+        rules = [pb.Rule(verb="manage", thing=thing) for thing in ("limit", "queue", "workflow")]
         yield _ADMIN, AuthKind.PUT_ROLE, pb.PutRoleRequest(name=_MANAGER, rules=rules), None
         for number in clients:
             yield self._user(number, disabled=False)
@@ -129,10 +127,7 @@ class Warden:
         attempt = _Attempt()
 
         def write(service: Service, done: Done) -> None:
-            if service.host.inner.state.level < AUTH_LEVEL:
-                done(Outcome("elsewhere"))
-            else:
-                service.write(item, done, owner="warden")
+            service.write(item, done, owner="warden")
 
         def again(hint: str | None = None) -> None:
             if not attempt.over:
@@ -168,17 +163,13 @@ class Revocations:
     users: dict[str, bool] = field(default_factory=dict)  # whether each is enabled
     tokens: dict[str, str] = field(default_factory=dict)  # id -> user
 
-    def check(
-        self, requests: Iterable[Request], replies: Iterable[Reply], level: int = HIGHEST_LEVEL
-    ) -> str | None:
-        """Take in one entry, applied at this feature level. Return what is wrong with its replies,
-        or None."""
+    def check(self, requests: Iterable[Request], replies: Iterable[Reply]) -> str | None:
+        """Take in one entry. Return what is wrong with its replies, or None."""
         for request, reply in zip(requests, replies, strict=True):
             wrong = self._judge(request.principal, reply) if self.holds else None
             if isinstance(reply, Matched) and self.holds:
                 for claim, answer in zip(request.command.claims, reply.replies, strict=True):
-                    if level >= CALLER_FIRST_LEVEL or not _is(answer, Reason.SESSION_NOT_FOUND):
-                        wrong = wrong or self._judge(claim.principal, answer)
+                    wrong = wrong or self._judge(claim.principal, answer)
             if wrong is not None:
                 return wrong
             if not isinstance(reply, Rejected):

@@ -1,8 +1,6 @@
 """The needs of simulated tasks, and the workers and limits that simulated clients declare.
 
-They come with feature level 3; gangs, affinity, the choice between workers and limits by key with
-level 4. All draws come from separate streams, and a plan below that level draws nothing, so its
-history stays as it was.
+All draws come from separate streams.
 """
 
 from __future__ import annotations
@@ -11,7 +9,6 @@ from random import Random
 from typing import Any, Final
 
 from chaos.sim.plan import SimPlan
-from coord.core.base.levels import PLACEMENT_LEVEL, SCHEDULING_LEVEL
 from coord.core.scheduling.policies import PlacementPolicy
 from coord.node.codec.row import Kind
 from coord.node.codec.scheduling import SchedulingKind
@@ -39,8 +36,6 @@ class Scheduling:
 
     def __init__(self, plan: SimPlan, number: int) -> None:
         self._rng = Random(f"scheduling/{plan.seed}/{number}")
-        self._known = plan.level >= SCHEDULING_LEVEL
-        self._places = plan.level >= PLACEMENT_LEVEL
         self._placement = Random(f"placement/{plan.seed}/{number}")
         self._affinity = Random(f"affinity/{plan.seed}/{number}")
         self._keys = Random(f"keys/{plan.seed}/{number}")
@@ -49,7 +44,7 @@ class Scheduling:
     def needs(self) -> pb.Needs | None:
         """Draw what the tasks of one submit need; nothing, mostly."""
         rng = self._rng
-        if not self._known or rng.random() >= _NEEDY:
+        if rng.random() >= _NEEDY:
             return None
         needs = pb.Needs(fairness_key=rng.choice(("", "a", "b")))
         match rng.randrange(3):
@@ -65,25 +60,25 @@ class Scheduling:
     def labels(self) -> dict[str, str]:
         """Draw the labels of the tasks of one submit, by which limits may tell them apart."""
         rng = self._keys
-        if not self._places or rng.random() >= _LABELLED:
+        if rng.random() >= _LABELLED:
             return {}
         return {label: rng.choice("123") for label in _LABELS if rng.random() < 0.8}
 
     def gang(self) -> int:
         """Draw the size of a gang to submit; 0, mostly."""
         rng = self._placement
-        return rng.randint(2, 4) if self._places and rng.random() < _GANGS else 0
+        return rng.randint(2, 4) if rng.random() < _GANGS else 0
 
     def session(self) -> dict[str, Any]:
         """Draw whether the next session is that of a worker, to which affinity keys belong."""
-        if not self._places or self._affinity.random() >= _WORKERS:
+        if self._affinity.random() >= _WORKERS:
             return {"kind": ""}
         return {"kind": "worker", "queues": [QUEUE], "name": self._name}
 
     def sticky(self, needs: pb.Needs | None) -> pb.Needs | None:
         """Draw an affinity key for tasks with these needs; none, mostly."""
         rng = self._affinity
-        if not self._places or rng.random() >= _STICKY:
+        if rng.random() >= _STICKY:
             return needs
         needs = needs or pb.Needs()
         needs.affinity_key, needs.affinity_wait_ms = rng.choice("xyz"), rng.choice((50, 500, 5_000))
@@ -91,13 +86,13 @@ class Scheduling:
 
     def changes(self) -> bool:
         """Return whether the next operation is a change of a limit or of the client's offer."""
-        return self._known and self._rng.random() < _CHANGES
+        return self._rng.random() < _CHANGES
 
     def change(self) -> tuple[Kind, Any]:
         """Draw a change of a limit, of the client's offer, or of the choice between workers. It may
         also lower a limit or an offer below its use."""
         rng = self._rng
-        if self._places and self._placement.random() < _PLACEMENTS:
+        if self._placement.random() < _PLACEMENTS:
             policy: Any = self._placement.choice(list(PlacementPolicy))
             request = task_pb2.SetQueueRequest(queue=QUEUE, placement=policy)
             return TaskKind.SET_QUEUE, request
@@ -108,7 +103,7 @@ class Scheduling:
         if rng.random() < 0.1:
             return SchedulingKind.DELETE_LIMIT, pb.DeleteLimitRequest(name=name)
         limit = pb.SetLimitRequest(name=name, slots=rng.randint(1, 4))
-        return self._with_keys(limit) if self._places else (SchedulingKind.SET_LIMIT, limit)
+        return self._with_keys(limit)
 
     def _with_keys(self, request: pb.SetLimitRequest) -> tuple[Kind, Any]:
         """Draw whether a limit goes by a label. Some changes pause a key instead."""

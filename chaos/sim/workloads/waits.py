@@ -1,8 +1,7 @@
 """Waits and signals of simulated tasks.
 
-Workers wait in tasks that they hold, and anybody sends signals to any task. This comes with feature
-level 4. All draws come from a separate stream, and a plan below that level draws nothing, so its
-history stays as it was.
+Workers wait in tasks that they hold, and anybody sends signals to any task. All draws come from a
+separate stream.
 
 Checked: a signal that the cluster has accepted stays with its task until a wait takes it. Each ends
 one wait, and no wait ends with anything else."""
@@ -22,8 +21,6 @@ from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
-from coord.node.codec.kinds import KIND_LEVEL
-from coord.node.codec.tasks.waits import WaitKind
 from coord.pb import wait_pb2 as pb
 
 _TURNS: Final = 0.12  # share of the operations of a client
@@ -70,12 +67,11 @@ class Waiting:
     def __init__(self, plan: SimPlan, number: int, signals: Signals) -> None:
         self._rng = Random(f"waits/{plan.seed}/{number}")
         self._sizes = Sizes(plan, number)
-        self._knows = plan.level >= KIND_LEVEL[WaitKind.WAIT_TASK]
         self._signals = signals
 
     def acts(self) -> bool:
         """Return whether the next operation of the client is a wait or a signal."""
-        return self._knows and self._rng.random() < _TURNS
+        return self._rng.random() < _TURNS
 
     def waits(self) -> bool:
         """Return whether it is a wait, if the client has a task."""

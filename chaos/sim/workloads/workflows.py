@@ -2,7 +2,7 @@
 
 Clients start them, send signals, decide, pause, resume and cancel, and commit facts, items and
 nodes with the tasks that they get. Some of these tasks compete with plain ones for limits and
-concurrency keys. All draws come from a separate stream. A plan below feature level 6 draws nothing.
+concurrency keys. All draws come from a separate stream.
 
 Checked, beside what the core counts anew while it runs (`coord.core.workflows.invariants`): every
 acknowledged start and signal is there at the end, and the history of every workflow fits its graph
@@ -21,14 +21,12 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.cleanup import CLEANUP_DEFINITIONS, cleanup_mistakes
 from chaos.sim.workloads.resumes import RESUMABLE_DEFINITIONS, Resuming, resume_mistakes
 from chaos.sim.workloads.scheduling import KEYS, QUEUE
-from coord.core.base.levels import EXIT_HANDLERS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import inline_only
 from coord.core.state import State
 from coord.core.workflows.definitions.model import Node, Wait
 from coord.core.workflows.queries.views import get_workflow, history, node_results, workflow_nodes
 from coord.core.workflows.state.tables import flow_tables
-from coord.node.codec.kinds import KIND_LEVEL
 from coord.node.codec.row import Kind
 from coord.node.codec.workflows.commands import WorkflowKind
 from coord.node.codec.workflows.definitions import canonical
@@ -201,12 +199,9 @@ class Flowing:
 
     def __init__(self, plan: SimPlan, number: int, flows: Flows) -> None:
         self._rng = Random(f"flows/{plan.seed}/{number}")
-        self._knows = plan.level >= KIND_LEVEL[WorkflowKind.START_WORKFLOW]
-        self._kept = plan.workflows if self._knows else 0.0
+        self._kept = plan.workflows
         self._flows = flows
-        self._definitions = DEFINITIONS | (
-            CLEANUP_DEFINITIONS if plan.level >= EXIT_HANDLERS_LEVEL else {}
-        )
+        self._definitions = DEFINITIONS | CLEANUP_DEFINITIONS
         self._resuming = Resuming(plan, number)
         if self._resuming.is_on:
             self._definitions = {**RESUMABLE_DEFINITIONS, "graph": _GRAPH}
@@ -214,7 +209,7 @@ class Flowing:
 
     def acts(self) -> bool:
         """Return whether the next operation of the client is about workflows."""
-        return self._knows and self._rng.random() < _TURNS
+        return self._rng.random() < _TURNS
 
     def works(self) -> bool:
         """Return whether the next operation is about a task, in a plan with a share for that."""
@@ -263,12 +258,12 @@ class Flowing:
 
     def fails(self, task_id: str) -> bool:
         """Return whether a task that no client has submitted fails for good."""
-        return self._knows and task_id not in self._plain and self._rng.random() < _FAILS
+        return task_id not in self._plain and self._rng.random() < _FAILS
 
     def commit(self, task_id: str, value: int) -> pb.Commit | None:
         """Return what a task that no client has submitted commits, if anything."""
         rng = self._rng
-        if not self._knows or task_id in self._plain or rng.random() < 0.2:
+        if task_id in self._plain or rng.random() < 0.2:
             return None
         self._plain.add(task_id)  # if this is refused, the next attempt commits nothing
         commit = pb.Commit(facts={"n": pb.FactValue(number=rng.randint(1, 4))})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from chaos.sim.admission import Admission
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
@@ -26,7 +27,7 @@ class Run:
 
     def __init__(self) -> None:
         self.machine, self.admission = Machine(), Admission()
-        assert self.apply(RaiseLevel(3)) is None
+        assert self.apply(RaiseLevel(HIGHEST_LEVEL)) is None
         assert self.apply(OpenSession(60_000, b"n")) is None
         spec = TaskSpec("q", b"", needs=NEEDS)
         offer = SetWorker(resources={"gpu": 2})
@@ -74,7 +75,6 @@ def test_a_key_of_a_limit_that_is_exceeded(run: Run) -> None:
     by_user = SetLimit("l", 1, by="user")
     spec = TaskSpec("r", b"", needs=Needs(Demands(limits=(("l", 1),))), labels={"user": "a"})
     claim = ClaimTasks(("r",), 1, 5_000)
-    assert run.apply(RaiseLevel(4)) is None
     assert run.apply(by_user, SubmitTasks([spec] * 2)) is None
     assert run.apply(claim) is None
     tables = run.machine.state.parts["scheduling"]

@@ -56,8 +56,3 @@ def test_a_holder_reads_the_journal_first_and_then_does_what_is_left() -> None:
         journals.written(item, Written(1), 1)
     assert {"s2", "s3", "s4", "e1", "e2", "again"} == set(keys)
     assert set(deeds.recorded) == {("t1", key) for key in ("s2", "s3", "s4")}
-
-
-def test_below_level_4_nobody_writes_journals() -> None:
-    journals = Journaling(make_plan(1, level=3), 0, Deeds())
-    assert not any(journals.acts([HELD]) for _ in range(100))

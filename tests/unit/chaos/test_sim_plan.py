@@ -4,17 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.sim.plan import (
-    ENGINES,
-    EVERYTHING,
-    MEMBERS,
-    PROFILES,
-    RELEASED_LEVELS,
-    VALUES,
-    make_plan,
-)
+from chaos.sim.plan import ENGINES, EVERYTHING, MEMBERS, PROFILES, VALUES, make_plan
 from chaos.sim.shrink import shrink
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 
 
 def test_a_seed_always_gives_the_same_plan() -> None:
@@ -46,10 +38,10 @@ def test_most_seeds_run_the_highest_level_and_many_combine_all_features() -> Non
     plans = [make_plan(seed) for seed in range(500)]
     highest = [plan for plan in plans if plan.level == HIGHEST_LEVEL]
     assert len(highest) >= 0.85 * len(plans)
-    assert {plan.level for plan in plans} == {*RELEASED_LEVELS, HIGHEST_LEVEL}
+    assert {plan.level for plan in plans} == {LOWEST_LEVEL, HIGHEST_LEVEL}
     assert sum(plan.guarded and plan.workflows > 0 for plan in highest) >= 0.3 * len(plans)
     assert sum(not plan.guarded for plan in highest) >= 0.2 * len(plans)
-    assert make_plan(3, engine="stock").level == 0
+    assert make_plan(3, engine="stock").level == LOWEST_LEVEL
 
 
 def test_keeping_some_faults() -> None:

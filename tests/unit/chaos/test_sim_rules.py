@@ -8,7 +8,6 @@ from chaos.sim.workloads.rules import Revocations
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, PutUser
 from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
-from coord.core.base.levels import CALLER_FIRST_LEVEL
 from coord.core.base.refusal import session_not_found, unauthenticated
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Command, Reply, Request
@@ -59,14 +58,11 @@ def test_a_revocation_counts_within_its_entry(account: Revocations) -> None:
     assert "is revoked" in judged(account, TOKEN, DONE)
 
 
-def test_only_old_levels_may_report_a_lost_session_to_a_revoked_waiting_claim(
-    account: Revocations,
-) -> None:
+def test_a_revoked_waiting_claim_learns_nothing_of_its_session(account: Revocations) -> None:
     account.check([Request(PutUser("ann", disabled=True), None, INTERNAL)], [DONE])
     claim = WaitingClaim(RequestId(4, 1, 0), ClaimTasks(("q",), 1, 1_000), ANN)
     match = [Request(MatchTasks("q", (claim,)), None, INTERNAL)]
-    gone, old = session_not_found(4), CALLER_FIRST_LEVEL - 1
-    assert "is revoked" in account.check(match, [Matched((gone,))], CALLER_FIRST_LEVEL)
-    assert account.check(match, [Matched((gone,))], old) is None
-    assert "is revoked" in account.check(match, [Matched((Claimed(()),))], old)
-    assert "is revoked" in account.check([Request(PUT, None, ANN)], [gone], old)
+    gone = session_not_found(4)
+    assert "is revoked" in account.check(match, [Matched((gone,))])
+    assert "is revoked" in account.check(match, [Matched((Claimed(()),))])
+    assert "is revoked" in account.check([Request(PUT, None, ANN)], [gone])

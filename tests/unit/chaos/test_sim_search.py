@@ -59,7 +59,7 @@ def test_each_search_has_other_seeds() -> None:
     assert fresh_seeds()[0] != fresh_seeds()[0]
 
 
-@pytest.mark.parametrize("options", ["--seeds 0:12", "--seeds 0:1 --engine stock --level 8"])
+@pytest.mark.parametrize("options", ["--seeds 0:12", "--seeds 0:1 --engine stock --level 15"])
 def test_the_printed_command_replays_and_shrinks_the_plan(
     monkeypatch: pytest.MonkeyPatch, options: str
 ) -> None:
