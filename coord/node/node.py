@@ -18,6 +18,7 @@ from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import check_backup_settings, describe_backup_settings, store_of
+from coord.node.cold_upgrade import watch_upgrade
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
@@ -139,6 +140,7 @@ class Node:
         if security is not None:
             security.ask_leader = self.server.ask_for_certificate
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
+        self._watching.append(asyncio.create_task(watch_upgrade(self.server), name="upgrade"))
         self._start_wiper()
         self._start_copier()
         ending = end_branches(self.server.backend)
@@ -229,9 +231,10 @@ class Node:
             return "stopping" if self._leaving else "starting"
         replicator, config = self.server.replicator, self.config
         why = why_not_ready(replicator.status(), replicator.age_ms(), config.election_timeout_ms)
-        # A new cluster knows its administrator only a moment after it has a leader.
-        is_set_up = not config.admin_token_hash or guarded(self.server.state_machine.state)
-        return why or ("" if is_set_up else "starting")
+        # A new cluster has its level and its administrator only a moment after it has a leader.
+        state = self.server.state_machine.state
+        is_set_up = state.level >= LOWEST_LEVEL and (not config.admin_token_hash or guarded(state))
+        return self.server.leadership.why_not_upgraded() or why or ("" if is_set_up else "starting")
 
     def _load_security(self, clock: ClusterClock) -> NodeSecurity | None:
         config = self.config
@@ -484,5 +487,6 @@ def _replication_config(config: ServerConfig) -> ReplicationConfig:
             keep_entries=config.keep_entries,
             state_check_s=config.state_check_interval_ms / 1000,
             highest_level=HIGHEST_LEVEL,
+            lowest_level=LOWEST_LEVEL,
         ),
     )

@@ -43,6 +43,7 @@ class ReplicaSettings:
     snapshot_bytes_per_s: int = 64 * MEBIBYTE  # sent to one follower
     state_check_s: float = 10.0  # between comparisons of the members' states; 0: no comparisons
     highest_level: int = 0  # the highest feature level that this build supports
+    lowest_level: int = 0  # peers whose builds support less are refused
 
 
 @dataclass(frozen=True, slots=True)

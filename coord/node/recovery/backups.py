@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from coord.core.base.levels import RESTORE_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.base.values import Ref
 from coord.node.recovery.restore import restore
 from coord.node.recovery.seed import Target
@@ -43,7 +43,7 @@ class _Backup:
 
 def level_after(manifest: Manifest) -> int:
     """Return the feature level of a cluster that is restored from this backup."""
-    return max(manifest.level, RESTORE_LEVEL)
+    return max(manifest.level, LOWEST_LEVEL)
 
 
 def has_other_voters(manifest: Manifest, members: Iterable[Member]) -> bool:

@@ -5,11 +5,12 @@ a read barrier. That state must not decide anything:
 
 - before the node has caught up with a leader after its start, because it is only a snapshot and a
   part of the log;
+- before a leader has raised the feature level to the lowest one at which nodes serve;
 - before the first leader of a restored cluster has completed the restore, because it has the
   revision, the sessions and the leases of the backup (see `coord.core.restore`).
 
-A call waits here as it would for a leader, and then fails with NO_LEADER, which clients of every
-release retry. For the same rule on a newly elected leader, see `LeaderView.is_ready_leader`."""
+A call waits here as it would for a leader, and then fails with NO_LEADER, which clients
+retry. For the same rule on a newly elected leader, see `LeaderView.is_ready_leader`."""
 
 from __future__ import annotations
 

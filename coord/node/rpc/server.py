@@ -206,7 +206,7 @@ class RpcServer:
         self.clock = clock or ClusterClock()
         self.state_machine = ReplicatedStateMachine(self.clock, cache)
         self.replicator = make_replicator(self.state_machine)
-        self.leadership = LeaderView(self.replicator)
+        self.leadership = LeaderView(self.replicator, lambda: self._state().level)
         self.watches = Watches()
         self.output = TaskOutput(
             lambda: self.state_machine.state, self.clock.now_ms, asyncio.get_running_loop()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, Generic, Protocol, cast
 
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import Event, EventKind
 from coord.core.cluster.hold import HoldEvent
@@ -58,6 +58,7 @@ class Driver(Part, Generic[OutcomeT]):
     ) -> None:
         self._records_time = records_time
         self._clock = clock
+        self._awaits_level = False  # it leads, but its state is below LOWEST_LEVEL
         self.proposer: Proposer[OutcomeT] = Proposer(replicator, clock, cache, scheduler, limits)
         self.claims: ClaimQueue[Any] = ClaimQueue(
             TaskSupply(state_machine, clock),
@@ -95,6 +96,8 @@ class Driver(Part, Generic[OutcomeT]):
             elif event.kind is HoldEvent.LIFTED:
                 self.claims.look_everywhere()
         self.levels.tell()
+        if self._awaits_level:
+            self._lead()
         self._ticker.look()
         self._timekeeper.look()
         self._supply.look()
@@ -104,6 +107,8 @@ class Driver(Part, Generic[OutcomeT]):
         """See `Part.on_restored`."""
         self.claims.look_everywhere()
         self.levels.tell()
+        if self._awaits_level:
+            self._lead()
         self._ticker.look()
         self._timekeeper.look()
         self._supply.look()
@@ -113,12 +118,8 @@ class Driver(Part, Generic[OutcomeT]):
         """See `Part.on_leader_change`."""
         if leadership.is_leader:
             self._clock.start()
-            self._ticker.lead()
-            if self._records_time:
-                self._timekeeper.lead()
+            self._lead()
             self.levels.lead()
-            self._supply.lead()
-            self.schedules.lead()
             return
         self._clock.stop()
         self.rest()
@@ -127,12 +128,24 @@ class Driver(Part, Generic[OutcomeT]):
         self.proposer.fail_waiting(moved)
         self.end_waits(moved)
 
+    def _lead(self) -> None:
+        """Start the leader's own work, but not under rules that are only kept for replay."""
+        self._awaits_level = self.levels.level < LOWEST_LEVEL
+        if self._awaits_level:
+            return
+        self._ticker.lead()
+        if self._records_time:
+            self._timekeeper.lead()
+        self._supply.lead()
+        self.schedules.lead()
+
     def end_waits(self, error: Exception) -> None:
         """See `Part.end_waits`: claims wait here."""
         self.claims.end_all(error)
 
     def rest(self) -> None:
         """Propose nothing of itself any more: this node is on its way out, or leads no more."""
+        self._awaits_level = False
         self._ticker.rest()
         self._timekeeper.rest()
         self.levels.rest()

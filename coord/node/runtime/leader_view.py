@@ -7,8 +7,9 @@ from collections.abc import Callable
 from typing import Final
 
 from coord.common.durations import backoff
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.runtime import errors
-from coord.node.runtime.errors import CallError
+from coord.node.runtime.errors import CallError, Code, ServiceReason
 from coord.node.runtime.sliced_calls import SlicedCalls
 from coord.replication.port import Member, ReplicaStatus, Replicator, Role, WriteBlock
 
@@ -23,9 +24,13 @@ class LeaderView:
 
     `has_caught_up` is True once this node has applied everything that was committed before it
     started. `is_ready_leader` is True if it leads, and has applied everything that was committed
-    before its election. Only then may its state decide about a call."""
+    before its election. Only then may its state decide about a call. Both are False while
+    `level()`, the feature level of that state, is below LOWEST_LEVEL."""
 
-    def __init__(self, replicator: Replicator) -> None:
+    def __init__(
+        self, replicator: Replicator, level: Callable[[], int] = lambda: LOWEST_LEVEL
+    ) -> None:
+        self._level = level
         self._replicator = replicator
         self._waiting: dict[asyncio.Future[None], None] = {}
         # Very many calls may wait for a leader, so they are woken in slices.
@@ -66,12 +71,39 @@ class LeaderView:
 
     def why_not_serving(self) -> CallError:
         """Return the error for a call that found no leader, or a node that is catching up."""
+        if why := self.why_not_upgraded():
+            return CallError(Code.UNAVAILABLE, ServiceReason.NO_LEADER, why)
         if self.leader_id is None or (self.has_caught_up and not self.is_leader):
             return errors.no_leader()
         # A leader catches up only by committing an entry.
         if self.is_leader and self._replicator.write_block_reason == WriteBlock.DISK_FULL:
             return errors.disk_full()
         return errors.catching_up()
+
+    def older_members(self) -> dict[str, int]:
+        """Return the members that ran an older release when last seen, with its highest level."""
+        builds = self._replicator.member_levels.items()
+        return {node: top for node, top in builds if top is not None and top < HIGHEST_LEVEL}
+
+    def why_not_upgraded(self) -> str:
+        """Return what to do if nodes of an older release keep this one from serving, or ""."""
+        if (level := self._level()) >= LOWEST_LEVEL:
+            return ""
+        older = self.older_members()
+        refused = sorted(node for node, top in older.items() if top < LOWEST_LEVEL)
+        if refused and self.leader_id is None:
+            return (
+                f"the release on {', '.join(refused)} is too old to run alongside this one: stop "
+                "all nodes and start the new release on each, or start the old release on this "
+                "node again (docs/operations/upgrading.md)"
+            )
+        if self.leader_id in older and not self._replicator.status().catching_up:
+            return (
+                f"the cluster is at feature level {level}, but this release needs level "
+                f"{LOWEST_LEVEL}: run `coord cluster level raise --to {LOWEST_LEVEL}`, or stop all "
+                "nodes and start the new release on each (docs/operations/upgrading.md)"
+            )
+        return ""
 
     async def wait_for_change(self, timeout_s: float) -> None:
         """Wait for the next change, but no longer than `timeout_s`."""
@@ -109,13 +141,16 @@ class LeaderView:
             self._next_check = None
         status = status or self._replicator.status()
         self._note_progress(status)
-        if status.catching_up and status.leader_id is not None:
+        if self._is_behind(status) and status.leader_id is not None:
             self._next_check = asyncio.get_running_loop().call_later(
                 pause_s, self._keep_checking, backoff(pause_s, _MAX_CHECK_S)
             )
 
+    def _is_behind(self, status: ReplicaStatus) -> bool:
+        return status.catching_up or self._level() < LOWEST_LEVEL
+
     def _note_progress(self, status: ReplicaStatus) -> None:
-        if status.catching_up:
+        if self._is_behind(status):
             return
         if self.is_leader and not self.is_ready_leader:
             self.is_ready_leader = True

@@ -1,8 +1,8 @@
-"""The feature level at run time. The level keeper tells replication which level is in force. The
-first leader of a new cluster raises the level to what the builds of all members support.
+"""The feature level at run time. The level keeper tells replication which level is in force.
 
-In a cluster with data, an operator raises the level (`coord cluster level raise`), because earlier
-builds cannot be used after that.
+No node serves below LOWEST_LEVEL, so a leader that finds a lower one raises it first: a new cluster
+to the highest level, and stored data to LOWEST_LEVEL. Beyond that, an operator raises the level
+(`coord cluster level raise`), because the previous release cannot be used afterwards.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any, Generic, Protocol
 
 import structlog
 
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.cluster.commands import RaiseLevel
 from coord.node.codec.cluster import ClusterKind
 from coord.node.runtime import errors
@@ -48,8 +48,11 @@ class Builds(Protocol):
 
 
 class LevelKeeper(Generic[OutcomeT]):
-    """The level keeper of a node. The first leader of a new cluster raises the level to
-    `founding_level`."""
+    """The level keeper of a node. A new cluster starts at `founding_level`, or at the highest
+    level that the connected members support.
+
+    `lacks_majority` is True while this node leads and must not raise the level, because most voters
+    run the previous release."""
 
     def __init__(
         self,
@@ -65,7 +68,7 @@ class LevelKeeper(Generic[OutcomeT]):
         self._proposer = proposer
         self._leadership = leadership
         self._told = 0
-        self._founding = False
+        self.lacks_majority = False
         self._timers = timers
         self._founding_level = founding_level
         self._timer: Timer | None = None
@@ -82,21 +85,21 @@ class LevelKeeper(Generic[OutcomeT]):
             self._replicator.require_level(self._told)
 
     def lead(self) -> None:
-        """Start leading. The node founds the cluster if nothing was ever written."""
+        """Start leading, and keep trying to raise a level at which the node cannot serve."""
         self.rest()
-        state = self._state_machine.state
-        if state.revision or state.level:
+        if self.level >= LOWEST_LEVEL:
             return
-        if self._replicator.has_unapplied_data:
-            # After a restart without a snapshot, the state is empty until the log is applied.
-            self._timer = self._timers.call_at(self._timers.time() + _LOOK_AGAIN_S, self.lead)
+        if (level := self._first_level()) is None:
+            self._try_again()
             return
-        self._founding = True
-        self._raise_when_founding()
+        try:
+            self._propose(level).add_done_callback(self._raised)
+        except (CallError, ReplicationError) as error:
+            self._failed(error)
 
     def rest(self) -> None:
         """Stop leading: another node leads, or none."""
-        self._founding = False
+        self.lacks_majority = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -132,34 +135,31 @@ class LevelKeeper(Generic[OutcomeT]):
         raw = pb.RaiseLevelRequest(level=level).SerializeToString()
         return self._proposer.submit(ClusterKind.RAISE_LEVEL, raw, RaiseLevel(level))
 
-    def _raise_when_founding(self) -> None:
-        self._timer = None
-        level = self._founding_level
-        if not self._founding or self.level >= level:
-            return
-        if self.missing(level):
-            self._raise_later()
-            return
-        self._founding = False
-        try:
-            self._propose(level).add_done_callback(self._raised)
-        except (CallError, ReplicationError) as error:
-            log.warning("level_not_raised", level=self._founding_level, why=str(error))
+    def _first_level(self) -> int | None:
+        """Return the level to serve at, or None if it must not be raised yet."""
+        if self._replicator.has_unapplied_data:  # the log may still contain data, or a raise
+            return None
+        builds = {node: top for node, top in self._replicator.member_levels.items() if top}
+        if not self._state_machine.state.revision and not self.level:
+            return min(self._founding_level, *builds.values())
+        # A raise cannot be undone, so it needs a majority that the operator has upgraded.
+        voters = [node for node, member in self._leadership.members.items() if not member.learner]
+        upgraded = sum(builds.get(node, 0) >= self._founding_level for node in voters)
+        self.lacks_majority = 2 * upgraded <= len(voters)
+        return None if self.lacks_majority else LOWEST_LEVEL
 
     def _raised(self, done: Outcome[Any]) -> None:
-        error = None if done.cancelled() else done.exception()
-        if error is not None:
-            log.warning("level_not_raised", level=self._founding_level, why=str(error))
-            # Another leader may raise the level of the still empty cluster. This node tries again
-            # if it leads.
-            self.rest()
-            if self._leadership.is_leader:
-                self._founding = True
-                self._raise_later()
+        if not done.cancelled() and (error := done.exception()) is not None:
+            self._failed(error)
 
-    def _raise_later(self) -> None:
-        due = self._timers.time() + _LOOK_AGAIN_S
-        self._timer = self._timers.call_at(due, self._raise_when_founding)
+    def _failed(self, error: BaseException) -> None:
+        log.warning("level_not_raised", why=str(error))
+        self.rest()
+        if self._leadership.is_leader:
+            self._try_again()
+
+    def _try_again(self) -> None:
+        self._timer = self._timers.call_at(self._timers.time() + _LOOK_AGAIN_S, self.lead)
 
 
 def _members_behind(level: int, missing: Mapping[str, int | None]) -> CallError:

@@ -100,7 +100,7 @@ class PeerLinks:
 
     def require_level(self, level: int) -> None:
         """Require this feature level on all connections, and of this build."""
-        if self._driver.active is None or level <= self._levels.required:
+        if self._driver.active is None or level <= self._levels.in_force:
             return
         try:
             self.transport.require_level(level)
@@ -155,7 +155,7 @@ class PeerLinks:
 
 def check_own_level(levels: Levels) -> None:
     """Raise LevelTooHighError if this build does not support the level in force."""
-    own, required = levels.own, levels.required
+    own, required = levels.own, levels.in_force
     if required > own:
         raise LevelTooHighError(
             f"the cluster is at feature level {required}, but this build only supports up to level "

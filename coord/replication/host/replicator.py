@@ -85,7 +85,7 @@ class PySyncObjReplicator:
         self._log = log.bind(node_id=config.self_id)
         self._limiter = LogLimiter(clock, burst=20, interval_s=2.0)
         self._problems = ProblemLog(self._log, self._limiter, clock)
-        self._levels = Levels(config.replica.highest_level)
+        self._levels = Levels(config.replica.highest_level, config.replica.lowest_level)
         self._run_id = secrets.token_hex(8)
         self._callers = Callers()
         self._driver = ReplicaDriver(
@@ -173,7 +173,7 @@ class PySyncObjReplicator:
         if self._values is not None:
             try:
                 self._value_store = self._open_values(
-                    self._fs, storage.directory, lambda: self._levels.required
+                    self._fs, storage.directory, lambda: self._levels.in_force
                 )
             except BaseException:
                 storage.close()
@@ -331,7 +331,7 @@ class PySyncObjReplicator:
 
     def require_level(self, level: int) -> None:
         """See `Replicator.require_level`. Before `start`, the level is only noted."""
-        if level <= self._levels.required:
+        if level <= self._levels.in_force:
             return
         if self._links is None:
             self._levels.require(level)

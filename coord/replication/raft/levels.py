@@ -2,8 +2,7 @@
 support, and the level in force. A build that does not support the level in force may not take part.
 Pure.
 
-The state machine defines what a level means. A build from before the introduction of levels
-advertises none, which counts as level 0.
+The state machine defines what a level means. A build that advertises none counts as level 0.
 """
 
 from __future__ import annotations
@@ -16,12 +15,19 @@ MAX_LEVEL: Final = 2**31 - 1
 
 class Levels:
     """The feature levels of this node's build and of its peers. `own` is the highest level that
-    this build supports, and `required` is the level in force."""
+    this build supports, and `in_force` is the level of the applied state. Peers must support
+    that level, and at least `lowest`."""
 
-    def __init__(self, own: int = 0) -> None:
+    def __init__(self, own: int = 0, lowest: int = 0) -> None:
         self.own = own
-        self.required = 0
+        self.in_force = 0
+        self._lowest = lowest
         self._heard: dict[str, int] = {}
+
+    @property
+    def required(self) -> int:
+        """The level that the build of a peer must support."""
+        return max(self.in_force, self._lowest)
 
     def heard(self, peer_id: str, level: int) -> None:
         """Note the level that a peer advertised on a new connection."""
@@ -29,8 +35,8 @@ class Levels:
 
     def require(self, level: int) -> bool:
         """Put this level in force. Return True if it is higher than the one before."""
-        raised = level > self.required
-        self.required = max(self.required, level)
+        raised = level > self.in_force
+        self.in_force = max(self.in_force, level)
         return raised
 
     def is_too_low(self, level: int) -> bool:
@@ -60,6 +66,6 @@ class Levels:
 def too_low(node_id: str, level: int, required: int) -> str:
     """Return what is wrong with the build of a node, and what to do about it."""
     return (
-        f"node {node_id!r} supports feature level {level}, but the cluster is at level {required}: "
-        f"upgrade {node_id!r} to a build that supports level {required}"
+        f"node {node_id!r} supports feature level {level}, but the cluster needs level {required}: "
+        "stop every node of that release, and start the new release on its data directory"
     )

@@ -100,7 +100,7 @@ async def test_a_build_from_before_there_were_levels_is_taken_until_one_is_in_fo
         again.writer.write(old_hello("a", "b"))
         answer = msgpack.unpackb(await again.answer())
         assert answer["refused"] == Refusal.LEVEL_TOO_LOW
-        assert "upgrade 'a' to a build that supports level 1" in answer["detail"]
+        assert "start the new release on its data directory" in answer["detail"]
         await again.close()
 
 
@@ -120,7 +120,7 @@ async def test_a_level_in_force_cuts_off_who_is_behind_and_tells_both_once() -> 
             await eventually(lambda: a.transport._accept_count >= tried + 3, what="it tries again")
             assert not a.transport.connected("c")
             assert not c.transport.connected("a")
-    advice = "supports feature level 0, but the cluster is at level 1: upgrade 'c'"
+    advice = "supports feature level 0, but the cluster needs level 1: stop every node"
     refusing = logged(entries, "peer_refused", "a")
     assert 1 <= len(refusing) <= 2, "as it dials, and as it is dialled"
     assert all(advice in reason for reason in refusing)

@@ -1,27 +1,87 @@
-"""The first leader of a new cluster raises the feature level."""
+"""A leader raises a feature level at which it cannot serve."""
 
 import asyncio
 from types import SimpleNamespace
 
-from coord.core.base.levels import HIGHEST_LEVEL
+import pytest
+
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.runtime.level_keeper import LevelKeeper
+from coord.replication.port import Member
+from tests.support.virtual_time import on_virtual_time
+
+NEW, OLD = HIGHEST_LEVEL, LOWEST_LEVEL
 
 
-async def test_a_failed_proposal_is_repeated_after_a_delay():
-    loop, times, repeated = asyncio.get_running_loop(), [], asyncio.Event()
+class Leader:
+    """`builds` has the highest level of each voter, or None for one that is down."""
 
-    def submit(*_):
-        times.append(loop.time())
-        outcome = loop.create_future()
-        if len(times) == 1:
+    def __init__(self, builds, *, revision=0, level=0, learners=(), failures=0):
+        self.proposed, self._failures = [], failures
+        every = [*builds, *learners]
+        members = {
+            f"n{at}": Member(f"n{at}", "", "", at >= len(builds)) for at in range(len(every))
+        }
+        levels = dict(zip(members, every, strict=True))
+        self.log = SimpleNamespace(member_levels=levels, has_unapplied_data=False)
+        self.state = SimpleNamespace(revision=revision, level=level)
+        leadership = SimpleNamespace(members=members, is_leader=True)
+        self.keeper = LevelKeeper(self.log, self, self, leadership, asyncio.get_running_loop())
+
+    def submit(self, kind, raw, command):
+        self.proposed.append(command.level)
+        outcome = asyncio.get_running_loop().create_future()
+        if len(self.proposed) <= self._failures:
             outcome.set_exception(ConnectionError("no quorum"))
-        else:
-            repeated.set()
         return outcome
 
-    builds = SimpleNamespace(member_levels={"a": HIGHEST_LEVEL}, has_unapplied_data=False)
-    machine = SimpleNamespace(state=SimpleNamespace(revision=0, level=0))
-    leadership = SimpleNamespace(members=["a"], is_leader=True)
-    LevelKeeper(builds, machine, SimpleNamespace(submit=submit), leadership, loop).lead()
-    await repeated.wait()
-    assert times[1] - times[0] > 0.04
+    async def lead(self):
+        self.keeper.lead()
+        await asyncio.sleep(1)
+        return self.proposed
+
+
+@pytest.mark.parametrize(
+    ("builds", "level"), [((NEW, NEW, NEW), NEW), ((NEW, NEW, None), NEW), ((NEW, NEW, OLD), OLD)]
+)
+@on_virtual_time
+async def test_a_new_cluster_starts_at_the_level_that_the_connected_members_support(builds, level):
+    assert await Leader(builds).lead() == [level]
+
+
+@pytest.mark.parametrize("third", [NEW, OLD, 7, 0, None])
+@pytest.mark.parametrize("level", [0, 8, OLD - 1])
+@on_virtual_time
+async def test_a_majority_raises_stored_data_to_the_lowest_level(third, level):
+    assert await Leader((NEW, NEW, third), revision=5, level=level).lead() == [OLD]
+
+
+@on_virtual_time
+async def test_a_minority_does_not_raise_the_level():
+    leader = Leader((NEW, OLD, None), revision=5, level=OLD - 1, learners=(NEW, NEW))
+    assert (await leader.lead(), leader.keeper.lacks_majority) == ([], True)
+    leader.log.member_levels["n2"] = NEW
+    await asyncio.sleep(1)
+    assert (leader.proposed, leader.keeper.lacks_majority) == ([OLD], False)
+
+
+@pytest.mark.parametrize(
+    ("revision", "level", "proposed"), [(0, 0, [NEW]), (5, 0, [OLD]), (0, OLD, []), (5, OLD, [])]
+)
+@on_virtual_time
+async def test_a_restarted_leader_applies_its_log_first(revision, level, proposed):
+    leader = Leader((NEW,))
+    leader.log.has_unapplied_data = True
+    assert await leader.lead() == []
+    leader.state.revision, leader.state.level, leader.log.has_unapplied_data = (
+        revision,
+        level,
+        False,
+    )
+    await asyncio.sleep(1)
+    assert leader.proposed == proposed
+
+
+@on_virtual_time
+async def test_a_failed_proposal_is_repeated():
+    assert await Leader((NEW,), failures=2).lead() == [NEW] * 3
