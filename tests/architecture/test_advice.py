@@ -19,8 +19,8 @@ ROOT = Path(__file__).parents[2]
 HOLE = "\ue000"  # stands for a value that is put into a text
 BUILDERS = {"command_line", "cited", "command"}
 EXEMPT = {
+    "coord.client.diagnosis.error_texts": "recognizes a command in a stored error",
     "coord.common.advice": "the builder",
-    "coord.common.released_messages": "recognizes the commands in older releases' messages",
     "coord.web.dashboard.visit": "adds the namespace to any command",
 }
 QUOTES_A_PROGRAM = {

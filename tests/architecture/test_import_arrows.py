@@ -16,6 +16,7 @@ PACKAGES = ("coord", "agentnode", "chaos", "bench")
 # Any room may import these.
 SHARED = (
     "coord.common.advice",
+    "coord.common.atomic_files",
     "coord.common.checksum",
     "coord.common.durations",
     "coord.common.error_text",
@@ -44,6 +45,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.tracing": (),
     "coord.core": ("coord.common.audit_chain",),
     "coord.common.advice": (),
+    "coord.common.atomic_files": (),
     "coord.common.checksum": (),
     "coord.common.cron": (),
     "coord.common.findings": (),
@@ -552,6 +554,13 @@ def test_imports_follow_the_arrows() -> None:
         return sorted(name for name in imports(path) if forbidden(room, name))
 
     assert not offenders(modules(), wrong)
+
+
+def test_only_nodes_translate_the_sentences_of_a_stored_state() -> None:
+    reader = "coord.core.base.legacy_messages"
+    users = {module_name(path) for path in modules() if reader in imports(path)}
+    assert users
+    assert not {one for one in users if not one.startswith(("coord.core.", "coord.node."))}
 
 
 def depth(package: str, module: str) -> int:

@@ -1,7 +1,7 @@
 """No decision rests on the wording of a message: see `tests.architecture.message_matching`.
 
-If this test rejects your code, add a code or a field. What released programs stored or send is read
-in `coord.common.released_messages`. Other exceptions are listed here by module and function."""
+If this test rejects your code, add a code or a field. Sentences in stored data are read only in
+`READERS`. Other exceptions are listed here by module and function."""
 
 from __future__ import annotations
 
@@ -10,7 +10,13 @@ import pytest
 from tests.architecture.message_matching import Module
 from tests.architecture.test_import_arrows import module_name, modules_in
 
-READER = "coord.common.released_messages"
+READERS = {
+    "coord.core.base.legacy_messages",
+    # These read values that the node does not interpret.
+    "agentnode.replay.journal.stored_reasons",
+    "coord.client.diagnosis.error_texts",
+    "coord.client.legacy_notes",
+}
 GENERATED = ("coord.pb", "coord.client.sync")
 
 # Errors of other programs, which have no code for what we need to know.
@@ -50,6 +56,7 @@ WORDING = {
     "coord.cli.workflows.views": "check_completed",
     "coord.client.transport.roots": "naming_proxy",
     "coord.common.advice": "has_command",
+    "coord.common.released_messages": "as_free_text is_unfinished_restore is_unknown_user",
     "coord.core.base.sentences": "_shown_message",
     "coord.core.explain.task": "_shortened",
     "coord.core.workflows.queries.reasons": "reason_text",
@@ -90,8 +97,10 @@ def test_only_listed_functions_read_the_wording_of_a_message() -> None:
     modules: dict[str, Module] = {}
     for path in modules_in("coord", "agentnode"):
         if not (name := module_name(path)).startswith(GENERATED):
-            modules[name] = Module(path.read_text(encoding="utf-8"), modules)
-    found = [(name, one) for name in modules if name != READER for one in modules[name].matches()]
+            source = path.read_text(encoding="utf-8")
+            assert name not in READERS or source.startswith('"""Reads stored data:'), name
+            modules[name] = Module(source, modules)
+    found = [(name, one) for name in modules.keys() - READERS for one in modules[name].matches()]
     allowed = {
         (name, function)
         for listed in (THIRD_PARTY, WORDING, LOOKUPS, NOT_MESSAGES)

@@ -1,6 +1,4 @@
-"""The sentences that released programs recognize stay as they are, and so does their meaning.
-
-They are spelled out here as 0.8.0 has them."""
+"""The sentences that stored data holds stay as they are, and so does their meaning."""
 
 from __future__ import annotations
 
@@ -9,8 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from agentnode.replay.journal.stored_reasons import is_cancelled_by_parent
+from coord.client import legacy_notes
 from coord.common import released_messages as released
-from coord.common.causes import REPORTED, Lead, ReturnCause
+from coord.common.causes import REPORTED, ReturnCause
+from coord.core.base import legacy_messages
 from coord.core.tasks import causes
 from coord.core.tasks.causes import Cause
 from coord.core.workflows.queries.reasons import reason_text
@@ -23,7 +24,6 @@ CHANGED = "the replay differs from the journal: "
 def test_the_sentences_are_unchanged() -> None:
     texts = {name: one for name, one in vars(released).items() if name.isupper() and name[0] != "_"}
     assert {name: one for name, one in texts.items() if isinstance(one, str)} == {
-        "REPORTED": "REPORTED",
         "CHANGED": CHANGED,
         "FOREIGN": "the journal cannot be read: ",
         "STAYS": "it continues on its release: ",
@@ -40,8 +40,6 @@ def test_the_sentences_are_unchanged() -> None:
         "ROLL_BACK": "Roll back the code, library or setting, or guard the change with ctx.patched",
         "SUPERSEDED": "its agent has continued without it",
         "UNDECLARED": "not declared by version ",
-        "NEEDS_PINS": "it needs a worker with --pin-releases",
-        "RETRY_LATEST": "`coord task retry` with --latest",
         "STILL_RUNNING": "still running: ",
         "ABANDONED": "its parent has cancelled the call",
         "DELETED": "deleted with its queue",
@@ -59,8 +57,8 @@ def test_the_sentences_are_unchanged() -> None:
 )
 def test_timeouts_keep_their_words(cause: Cause, shown: str, stored: str) -> None:
     assert (causes._SHOWN[cause].format(5), causes._STORED[cause].format(5)) == (shown, stored)
-    assert released.error_cause(shown) == released.error_cause(stored) == cause.name
-    assert released.error_cause(shown.replace("5 ms", "two hours")) == REPORTED
+    assert legacy_messages.error_cause(shown) == legacy_messages.error_cause(stored) == cause.name
+    assert legacy_messages.error_cause(shown.replace("5 ms", "two hours")) == REPORTED
 
 
 WRITERS = {
@@ -77,19 +75,7 @@ WRITERS = {
         "--keep does not help",
         "--keep does not guess",
     ],
-    "coord/client/context.py": ["the client is closed"],
     "coord/client/workflows/ending.py": ["workflow {} did not complete"],
-    "coord/core/explain/blockers.py": ["the queue is resumed"],
-    "coord/core/explain/task.py": ["its child {} cannot start", "Task {}: "],
-    "coord/core/explain/workflow.py": [
-        "Resume it with ",
-        "it is waiting for the signal ",
-        "it is waiting for workflow ",
-        " workflows, including ",
-    ],
-    "coord/core/mailboxes/succession.py": ["--repeat-effects"],
-    "coord/core/scheduling/blockers.py": ["{} connects", "{} stops draining", " is held by {}"],
-    "coord/core/workflows/lifecycle/keys.py": [" is held by workflow "],
     "coord/core/workflows/queries/reasons.py": ["task {} did not complete"],
     "coord/node/rpc/authentication.py": ["does not exist or is disabled"],
     "coord/node/rpc/gate.py": ["being restored"],
@@ -109,12 +95,12 @@ def test_a_cancelled_parent_keeps_its_words() -> None:
     error = causes._SHOWN[Cause.PARENT_CANCELLED].format(7)
     of_workflow = reason_text((Why.ASKED, error))
     for text, is_workflow in (error, False), (of_workflow, True):
-        assert released.is_cancelled_by_parent(text, "t7", is_workflow=is_workflow)
-        assert not released.is_cancelled_by_parent(f"{text} by Ann", "t7", is_workflow=is_workflow)
+        assert is_cancelled_by_parent(text, "t7", is_workflow=is_workflow)
+        assert not is_cancelled_by_parent(f"{text} by Ann", "t7", is_workflow=is_workflow)
 
 
 def test_only_a_reason_that_would_be_misread_is_quoted() -> None:
-    assert released.error_cause(released.as_free_text(released.SUPERSEDED)) == REPORTED
+    assert legacy_messages.error_cause(released.as_free_text(released.SUPERSEDED)) == REPORTED
     for reason in released.ABANDONED, "its parent t7 was cancelled by Ann", "":
         assert released.as_free_text(reason) == reason
 
@@ -141,25 +127,10 @@ def test_only_a_reason_that_would_be_misread_is_quoted() -> None:
         (CHANGED + "3 steps ran out of space, and x", "DISK_FULL"),
     ],
 )
-def test_the_reason_of_an_older_worker_is_recognized(reason: str, cause: str) -> None:
-    assert released.return_cause(reason) == cause
-
-
-@pytest.mark.parametrize(
-    ("text", "lead"),
-    [
-        ("Task t1: its child t2 cannot start: its parent t1 holds the key.", Lead("t2")),
-        ("Task t1: ordered key 'k' is held by t3, which is dead.", Lead("t3")),
-        ("Task t1: concurrency key 'k' allows 1 task at a time (running: t4).", Lead("t4")),
-        ("Task t1: its ancestor t5 is paused until `coord task resume t5`.", Lead()),
-        ("concurrency key 'k' is held by workflow \"it's\" (running)", Lead(workflow_id="it's")),
-        ("it is waiting for 2 workflows, including 'w'", Lead(workflow_id="w")),
-        ("it is waiting for the signal 'go' or 'stop'", Lead(signal="go")),
-        ("has failed. Resume it with `coord workflow redrive w`.", Lead(remedy="REDRIVE")),
-    ],
-)
-def test_the_explanation_of_an_older_node_is_recognized(text: str, lead: Lead) -> None:
-    assert released.lead_in(text) == lead
+def test_a_reason_without_a_code_is_recognized(reason: str, cause: str) -> None:
+    assert legacy_messages.return_cause(reason) == cause
+    if reason.startswith(CHANGED):
+        assert legacy_notes.cause_in(reason.removeprefix(CHANGED)) == cause
 
 
 def test_the_manual_lists_every_cause() -> None:
