@@ -119,9 +119,8 @@ class Follow(NamedTuple):
 
 
 class Retention(NamedTuple):
-    """The removal of records after their retention period, with a budget of its own (from level 1
-    on). `forget` removes what is due according to `timers`, which belong to the tables of the
-    domain."""
+    """The removal of records after their retention period, with a budget of its own. `forget`
+    removes what is due according to `timers`, which belong to the tables of the domain."""
 
     timers: Callable[[Any], Timers]
     forget: Callable[[Context, Any], None]

@@ -1,4 +1,4 @@
-"""The form of replies below feature level 2, where a kept refusal contains its text.
+"""Reads stored data: replies below feature level 2, where a kept refusal contains its text.
 
 The state digest covers that text, so it must never change. `LEVEL_1_SENTENCES` has it for each
 refusal that is worded differently today. Before you reword another refusal that exists at level 1,

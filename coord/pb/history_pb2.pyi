@@ -168,7 +168,7 @@ class GetRunRequest(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: _Optional[bool] = ..., offset: _Optional[int] = ..., attempts_only: _Optional[bool] = ..., keep_inputs: _Optional[bool] = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: _Optional[bool] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
-    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete", "merged_into", "results")
+    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete", "merged_into", "results", "error_cause")
     class ChargesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -194,6 +194,7 @@ class GetRunResponse(_message.Message):
     INPUT_INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     MERGED_INTO_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_CAUSE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     run: Run
     input: bytes
@@ -212,7 +213,8 @@ class GetRunResponse(_message.Message):
     input_incomplete: bool
     merged_into: str
     results: RecordedResults
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: _Optional[bool] = ..., merged_into: _Optional[str] = ..., results: _Optional[_Union[RecordedResults, _Mapping]] = ...) -> None: ...
+    error_cause: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ..., payload_form: _Optional[int] = ..., feature_level: _Optional[int] = ..., argument_names: _Optional[_Iterable[str]] = ..., input_incomplete: _Optional[bool] = ..., merged_into: _Optional[str] = ..., results: _Optional[_Union[RecordedResults, _Mapping]] = ..., error_cause: _Optional[str] = ...) -> None: ...
 
 class RecordedResults(_message.Message):
     __slots__ = ("results",)

@@ -208,7 +208,7 @@ class TasksServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Pause(self, request, context):
-        """Pauses or resumes a task and its descendants. Requires feature level 12.
+        """Pauses or resumes a task and its descendants.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

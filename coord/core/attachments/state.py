@@ -95,13 +95,13 @@ def check(state: State) -> None:
     if not sum([len(table) for table in store.tables()]):
         invariant(not store.size and not store.owners, "no blobs take no space", store.size)
         return
-    invariant(state.level >= BLOBS_LEVEL, "blobs came with level 8", state.level)
+    invariant(state.level >= BLOBS_LEVEL, "blobs need their level", state.level)
     _check_contents(store)
     owners = Counter([owner for owner, _ in store.owned])
     invariant(store.owners == owners, "blobs by owner", (store.owners, owners))
     files = Counter([owner for (owner, _), blob in store.owned.items() if blob.role == FILES])
     invariant(store.files == files, "files by owner", (store.files, files))
-    invariant(not files or state.level >= FILES_LEVEL, "files came with level 11", state.level)
+    invariant(not files or state.level >= FILES_LEVEL, "files need their level", state.level)
     left = [owner for owner in owners if not tables.exists(owner)]
     invariant(list(store.left_owners) == left, "blobs go with their owners", left)
     for task in state.tasks.values():

@@ -1,4 +1,5 @@
-"""Rules of the auth domain that only older feature levels use."""
+"""Reads stored data: the commands of the auth domain in logs below feature level 8, and their
+digests."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ class Token:
     fencing_token: int = 0
     look_ms: int = 0  # cluster time at which the lease is looked at, to end the token
     is_initial: bool = False  # stands in the settings of a node
-    # ---- from level 7 on
+    # ---- from TOKEN_LINEAGE_LEVEL on
     parent: int = 0  # the serial of the token that has made it, if it ends with that one
     is_confined: bool = False  # it may use only the sessions that it has opened itself
 

@@ -41,11 +41,11 @@ class Thing(StrEnum):
     KEY = "key"
     LOCK = "lock"
     LIMIT = "limit"
-    BOARD = "board"  # named ones; from level 8 on
+    BOARD = "board"  # named ones
     WORKER = "worker"
-    WORKFLOW = "workflow"  # by the names of their definitions; from level 6 on
-    TOPIC = "topic"  # with its subscriptions; from level 8 on
-    SCHEDULE = "schedule"  # from level 8 on
+    WORKFLOW = "workflow"  # by the names of their definitions
+    TOPIC = "topic"  # with its subscriptions
+    SCHEDULE = "schedule"
     SESSION = "session"
     CLUSTER = "cluster"
     SECURITY = "security"  # users, roles, tokens, members, the audit log

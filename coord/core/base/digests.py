@@ -8,9 +8,9 @@ messages differently. It follows from the names and values of the fields, at any
 - A field declared with `field(hash=False)` is left out. A caller may change it in a retry.
 - Renaming a class or a field, or changing a default, changes stored digests. Do not do it.
 
-Feature levels 1 to 7 use hand-written functions instead, which are in each domain's `legacy`
-module. Their digests outlive an upgrade, so one bit records which rule made a digest, and a retry
-is compared by that rule.
+The levels below DERIVED_DIGESTS_LEVEL use hand-written functions instead, which are in each
+domain's `legacy` module. Their digests outlive an upgrade, so one bit records which rule made a
+digest, and a retry is compared by that rule.
 
 CRC-32 is enough to detect mistakes: a client that forges an equal digest deceives only itself."""
 

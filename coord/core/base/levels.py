@@ -1,10 +1,13 @@
 """The feature levels: the table of all features, with the level at which each takes effect.
 
 Nodes with different builds apply the same log, so a changed rule must take effect at one position
-in the log. The level is therefore part of the replicated state. The first leader of a new cluster
-raises it to the highest level that all members support. A running cluster stays at its level until
-an operator raises it. The leader refuses that while the build of any member does not support the
-new level. The level starts at 0, which has none of these features, and never goes down.
+in the log. The level is therefore part of the replicated state. It starts at 0, which has none of
+these features, and never goes down.
+
+A node serves only at LOWEST_LEVEL and above. A leader raises a lower state to that level before it
+takes requests, so the rules below it only replay stored logs. An operator raises the level further,
+which the leader refuses while the build of any member does not support the new level. A new cluster
+starts at the highest level that all its members support.
 
 To change a rule, add a constant at the unreleased level, and ask `state.level >= ITS_LEVEL`. The
 old rule stays in the domain's `legacy` module, because old logs are replayed with it. Task options

@@ -18,20 +18,20 @@ class Limits:
     max_key_bytes: int = 4_096
     max_value_bytes: int = 1_048_576
     max_payload_bytes: int = 1_048_576
-    min_referenced_bytes: int = 1_024  # a value of this size is kept on disk (level 8)
+    min_referenced_bytes: int = 1_024  # a value of this size is kept on disk
     max_error_bytes: int = 16_384
     max_batch_items: int = 1_000
-    max_batch_labels: int = 1_000  # and idempotency keys, across one submission (level 1)
-    max_claim_bytes: int = 4_194_304  # payloads and checkpoints of one claim (level 1)
+    max_batch_labels: int = 1_000  # and idempotency keys, across one submission
+    max_claim_bytes: int = 4_194_304  # payloads and checkpoints of one claim
     max_txn_ops: int = 512
     # The work of one key-value request, in rows: a key that is read counts 1, a key that is written
-    # counts `row_weight_written` (level 1). Values count if they are compared, sorted or returned.
+    # counts `row_weight_written`. Values count if they are compared, sorted or returned.
     max_txn_rows: int = 2_400
     row_weight_written: int = 3
-    max_reply_bytes: int = 2_097_152  # of the reply to a write, which is kept (level 1)
+    max_reply_bytes: int = 2_097_152  # of the reply to a write, which is kept
     max_labels: int = 32
     max_queues_per_call: int = 64
-    # ---- scheduling (level 3)
+    # ---- scheduling
     max_limits: int = 100_000  # named ones
     max_budget_overrides: int = 10_000  # keys of one limit that have their own budget
     max_limits_per_task: int = 8
@@ -42,17 +42,17 @@ class Limits:
     max_worker_types: int = 1_000
     max_weights: int = 1_000  # per request
     max_classes_per_queue: int = 1_000  # distinct types and requirements of unfinished tasks
-    # ---- declared task types (level 9)
+    # ---- declared task types
     max_declaration_bytes: int = 1_048_576  # the task types that a worker declares in one queue
     max_declarations_per_queue: int = 128  # workers with equal task types share one
     max_declarations: int = 10_000  # of all queues
     max_declared_bytes: int = 67_108_864  # all declarations together
     idle_declaration_ms: int = 604_800_000  # without workers, before it may be evicted
-    # ---- placement between workers (level 4)
+    # ---- placement between workers
     max_gang_tasks: int = 128
     max_matched_claims: int = 128  # claims answered by one match
     max_matched_bytes: int = 2_621_440  # in the response to each matched claim
-    # ---- journals (level 4)
+    # ---- journals
     max_journal_entries: int = 10_000  # per task
     max_journal_bytes: int = 16_777_216  # per task; effect outcomes may use the same amount again
     max_journal_plain_bytes: int = 1_073_741_824  # with its values on disk, which a replay loads
@@ -61,7 +61,7 @@ class Limits:
     max_journal_input_bytes: int = 16_777_216  # per task; further inputs are not recorded
     max_unread_signals: int = 1_000  # per task
     max_waited_signals: int = 16  # signal names per wait
-    # ---- identity (level 5)
+    # ---- identity
     max_users: int = 10_000
     max_bindings_per_user: int = 32
     max_roles: int = 1_000  # excluding built-in roles
@@ -76,7 +76,7 @@ class Limits:
     max_audit_records: int = 50_000
     max_audit_age_ms: int = 90 * 86_400_000
     max_audit_notes: int = 100  # per request
-    # ---- workflows (level 6)
+    # ---- workflows
     max_definitions: int = 100_000
     max_definition_bytes: int = 1_048_576
     max_workflow_nodes: int = 1_000  # per definition
@@ -95,15 +95,15 @@ class Limits:
     max_workflow_events: int = 10_000  # per workflow
     max_workflow_steps: int = 200  # evaluation steps per batch
     max_decisions: int = 100  # quorum of an approval
-    max_schedules: int = 500_000  # (level 8)
+    max_schedules: int = 500_000
     max_schedule_payload_bytes: int = 65_536  # the task payload or workflow input of a schedule
-    max_board_keys: int = 10_000  # per board, because a fork copies them in one entry (level 8)
-    max_board_watches: int = 1_000  # that one task waits for concurrently (level 8)
-    upload_ttl_ms: int = 600_000  # after the latest chunk of a blob (level 8)
-    max_linked_blobs: int = 500  # per request, and under one published prefix (level 11)
-    max_task_files: int = 30_000  # blobs that hold the files of one task (level 11)
-    max_history_erasures: int = 100_000  # that are kept for nodes that catch up (level 8)
-    # ---- topics (level 8)
+    max_board_keys: int = 10_000  # per board, because a fork copies them in one entry
+    max_board_watches: int = 1_000  # that one task waits for concurrently
+    upload_ttl_ms: int = 600_000  # after the latest chunk of a blob
+    max_linked_blobs: int = 500  # per request, and under one published prefix
+    max_task_files: int = 30_000  # blobs that hold the files of one task
+    max_history_erasures: int = 100_000  # that are kept for nodes that catch up
+    # ---- topics
     max_topics: int = 1_000_000
     max_subscriptions: int = 1_000_000
     max_subscriptions_per_topic: int = 100
@@ -114,7 +114,7 @@ class Limits:
     max_replies_per_session: int = 4_096
     max_reply_bytes_per_session: int = 33_554_432
     max_waiters_per_lock: int = 10_000
-    max_task_locks: int = 256  # that one task holds or waits for concurrently (level 11)
+    max_task_locks: int = 256  # that one task holds or waits for concurrently
     max_holders: int = 4_096  # readers of a lock, permits of a semaphore, members of a group
     max_parties: int = 1_000  # of a barrier
     max_holder_value_bytes: int = 1_000  # of a leader or a member
@@ -129,18 +129,18 @@ class Limits:
     max_range_keys: int = 6_000  # that one read may examine
     kv_history_revisions: int = 100_000
     kv_history_bytes: int = 268_435_456
-    kv_history_rows: int = 200_000  # changes of keys in all revisions together (level 1)
+    kv_history_rows: int = 200_000  # changes of keys in all revisions together
     max_finished_tasks: int = 1_000_000
     min_quota_bytes: int = 1_048_576
     max_tasks: int = 10_000_000
     max_queues: int = 100_000
-    max_idle_queues: int = 1_000  # that outlast their retention period (level 14)
+    max_idle_queues: int = 1_000  # that outlast their retention period
     max_locks: int = 1_000_000
     max_waiters: int = 1_000_000
     max_keys: int = 10_000_000
-    max_leases: int = 500_000  # on keys (level 8)
+    max_leases: int = 500_000  # on keys
     max_expiries_per_batch: int = 500
-    max_redriven_at_once: int = 1_000  # later entries do the rest of a redrive (level 1)
+    max_redriven_at_once: int = 1_000  # later entries do the rest of a redrive
 
 
 LIMITS = Limits()

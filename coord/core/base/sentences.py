@@ -1,7 +1,7 @@
 """The text of refusals, and the phrases that messages share.
 
 The text is made from the reason and its values where a refusal is shown, and is not stored. Only
-feature levels 0 and 1 store it: read `coord.core.legacy` before you reword an old refusal.
+the levels below REASONS_LEVEL store it: read `coord.core.legacy` before you reword an old refusal.
 
 The messages of bounds checks are part of the replies that every build must reproduce from a log.
 To reword one that was released, add it to `_ENDINGS`."""
@@ -18,8 +18,8 @@ Sentence = Callable[[Values], str]
 """A function that returns the text of a refusal, given its metadata."""
 
 Earlier = Callable[[Metadata], Metadata]
-"""A function that converts the current metadata of a refusal to the metadata that builds without
-level 2 keep."""
+"""A function that converts the current metadata of a refusal to the metadata that is kept below
+REASONS_LEVEL."""
 
 _OWNERS: Final = {"queue": "the queue", "session": "the session"}
 _OF_MANY: Final = {"tasks": "tasks (finished ones included)"}
@@ -108,11 +108,11 @@ class Wording:
 
     def shown_metadata(self, rejected: Rejected) -> dict[str, str]:
         """Return the metadata that a caller receives. It includes what was kept beside the text
-        before level 2."""
+        below REASONS_LEVEL."""
         return {**dict(self._earlier_metadata(rejected)), **dict(rejected.metadata)}
 
     def with_text(self, rejected: Rejected, stored: Mapping[Case, Sentence]) -> Rejected:
-        """Return the refusal in the form in which it is kept and digested up to level 1.
+        """Return the refusal in the form in which it is kept and digested below REASONS_LEVEL.
         `stored` has the texts that differ from today's."""
         if rejected.message:
             return rejected

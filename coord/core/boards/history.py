@@ -3,7 +3,7 @@
 A fork inherits whole nodes, so the history needs only the last value that each node wrote to each
 key. The newest value of a key is on the board, and moves here when another writer replaces it. A
 full history never refuses a write: it records the gap. A fork whose board cannot be reconstructed
-gets the board as it is now; feature level 9 refuses such a fork."""
+gets the board as it is now; below BOARD_COPY_LEVEL, such a fork is refused."""
 
 from __future__ import annotations
 

@@ -109,7 +109,7 @@ def check(state: State) -> None:
     tables = board_tables(state)
     store = tables.store
     is_used = sum([len(table) for table in store.tables()]) > 0
-    invariant(not is_used or state.level >= BOARDS_LEVEL, "boards came with level 8", state.level)
+    invariant(not is_used or state.level >= BOARDS_LEVEL, "boards need their level", state.level)
     _check_entries(state, store)
     for namespace, serial, name in store.boards:
         invariant(bool(serial) != bool(name), "a board has a workflow or a name", (serial, name))

@@ -209,7 +209,7 @@ def _is_left_to_caller(
 
 def _overlap(ctx: Context, tables: TaskTables, task: Task) -> Rejected | None:
     """Return the refusal of a run whose schedule is busy. The count cannot exclude such a run if
-    the action itself makes the schedule busy. Only level 9 and later have exclusive runs."""
+    the action itself makes the schedule busy. No run is exclusive below LIFECYCLE_LEVEL."""
     run = exclusive_run(tables, task, ctx.level)
     return None if run is None else tables.schedules.check(run)
 

@@ -198,7 +198,7 @@ def _size(tables: CacheTables) -> int:
 def _check(state: State) -> None:
     cache = state.task_tables.cache
     is_unused = not sum([len(table) for table in cache.tables()])
-    invariant(is_unused or state.level >= CACHE_LEVEL, "the cache came with level 8", state.level)
+    invariant(is_unused or state.level >= CACHE_LEVEL, "the cache needs its level", state.level)
     counts: Counter[tuple[str, str]] = Counter()
     sizes: Counter[tuple[str, str]] = Counter()
     for key, entry in cache.entries.items():

@@ -68,7 +68,7 @@ def check(state: State) -> None:
     _check_controls(state, tables)
     _check_waits(state, tables)
     unused = not len(family.links) and not len(family.jobs)
-    invariant(unused or state.level >= CHILDREN_LEVEL, "children came with level 8", state.level)
+    invariant(unused or state.level >= CHILDREN_LEVEL, "children need their level", state.level)
     for serial in family.unlinked:
         is_unlinked = serial in state.tasks and serial not in family.links
         invariant(is_unlinked, "inherited labels go with their task", serial)
@@ -118,7 +118,7 @@ def _check_link(tables: ChildTables, child: int, link: Link) -> None:
 
 def _check_controls(state: State, tables: ChildTables) -> None:
     controls = tables.family.controls
-    invariant(not controls.in_use or state.level >= CONTROLS_LEVEL, "holds came with level 12", 0)
+    invariant(not controls.in_use or state.level >= CONTROLS_LEVEL, "holds need their level", 0)
     for one in controls.relations():
         pairs = sorted((owner, serial) for serial, owner in one.rows.items())
         invariant(pairs == list(one.index), "index of a relation", pairs)
@@ -144,7 +144,7 @@ def _check_controls(state: State, tables: ChildTables) -> None:
 def _check_waits(state: State, tables: ChildTables) -> None:
     controls, blocks = tables.family.controls, state.lock_tables.blocks
     rows = controls.covered.size + controls.kept.size + controls.exiting.size
-    invariant(not rows or state.level >= OUTLASTING_LEVEL, "these waits came with level 13", rows)
+    invariant(not rows or state.level >= OUTLASTING_LEVEL, "these waits need their level", rows)
     working = sorted((at, serial) for serial, covers in controls.covered.items() for at in covers)
     invariant(working == list(blocks.working), "index of covered work", working)
     keepers = sorted((turn, run) for run, kept in controls.kept.items() for turn in kept.turns)

@@ -163,7 +163,7 @@ RESUME: Final = CommandSpec(
 def _check(state: State) -> None:
     since = level_1_since(state.settings)
     invariant(
-        state.level < COMPACT_TASKS_LEVEL or since is not None, "level 1 was reached at a revision"
+        state.level < COMPACT_TASKS_LEVEL or since is not None, "compact tasks began at a revision"
     )
 
 

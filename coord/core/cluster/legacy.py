@@ -1,4 +1,4 @@
-"""Rules for the cluster's commands that only older feature levels use."""
+"""Reads stored data: the digests of the cluster's commands below feature level 8."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The settings of the whole cluster, which are part of the replicated state.
 
-compact_after   the revision at which level 1 was reached, named after its first use
+compact_after   the revision at which COMPACT_TASKS_LEVEL was reached
 quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
 disk_quota      the maximum size of the values on disk; if missing, the free space decides
 calls_since     when an upgrade let the history record model calls, in Unix milliseconds
@@ -43,12 +43,12 @@ def tables_size(tables: Table[str, int]) -> int:
 
 
 def note_level_1(ctx: Context, tables: Table[str, int]) -> None:
-    """Record the revision at which level 1 is reached."""
+    """Record the revision at which COMPACT_TASKS_LEVEL is reached."""
     put_setting(tables, _COMPACT_AFTER, ctx.revision)
 
 
 def level_1_since(tables: Table[str, int]) -> int | None:
-    """Return the revision at which level 1 was reached, or None below level 1."""
+    """Return the revision at which COMPACT_TASKS_LEVEL was reached, or None below it."""
     return tables.get(_COMPACT_AFTER)
 
 

@@ -1,1 +1,1 @@
-"""The conversion of large inline values to references."""
+"""Reads stored data: states from below feature level 8, whose large values are inline."""

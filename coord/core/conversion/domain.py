@@ -1,4 +1,5 @@
-"""The conversion of a state from before references: its large values move to the nodes' stores.
+"""Reads stored data: a state from below feature level 8, which has no references. Its large values
+move to the nodes' stores.
 
 When the feature level that brought references is reached, each table that holds values gets a
 cursor. Every following log entry moves one of the cursors by a bounded number of rows and bytes,

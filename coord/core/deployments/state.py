@@ -36,8 +36,8 @@ class Move:
     target: str
     root: int
     next: int
-    of_releases: bool = False  # from level 12 on
-    types: tuple[str, ...] = ()  # those of the target, if the move parks; from level 13 on
+    of_releases: bool = False
+    types: tuple[str, ...] = ()  # those of the target, if the move parks
 
 
 class DeploymentTables:
@@ -127,7 +127,7 @@ def check(state: State) -> None:
     invariant(counted.uses == versions.uses, "uses of versions", (counted.uses, versions.uses))
     known = list(versions.known.values())
     invariant(versions.exist == bool(known), "versions are known to exist", versions.exist)
-    invariant(not known or state.level >= VERSIONS_LEVEL, "versions came with level 8", known)
+    invariant(not known or state.level >= VERSIONS_LEVEL, "versions need their level", known)
     invariant(versions.size == sum([one.size for one in known]), "size of versions", versions.size)
     routed = sorted([one.name for listed in versions.routed.values() for one in listed])
     invariant(routed == sorted([one.name for one in known if one.share]), "shares", routed)

@@ -42,7 +42,7 @@ from coord.core.workflows.operations.definitions import DELETE_DEFINITION, Delet
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"
-NEWER: Final = ("cost_totals", "cost_labels", "events", "dead_events")  # from level 10 on
+NEWER: Final = ("cost_totals", "cost_labels", "events", "dead_events")
 RUNS: Final = ("tasks", "workflows", HISTORY)
 
 _PAGE_ROWS: Final = 500

@@ -30,7 +30,7 @@ def pause_of(info: TaskInfo) -> list[tuple[str, str]]:
     who = "it" if info.paused_by == info.task_id else f"its ancestor {info.paused_by}"
     said = f"{who} is paused until {cited('coord task resume', info.paused_by)}"
     if info.state is CLAIMED:
-        said += ", and stops after its running steps (at its next wait on workers before 0.7.0)"
+        said += ", and stops after its running steps"
     return [("PAUSED", said)]
 
 

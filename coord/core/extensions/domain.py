@@ -93,7 +93,7 @@ def _check(state: State) -> None:
     tables: ExtensionTables = state.parts["extensions"]
     extensions, expected = tables.tasks.extensions, Extensions()
     invariant(
-        state.level >= EXTENSIONS_LEVEL or not extensions.rows.size, "extensions need level 9"
+        state.level >= EXTENSIONS_LEVEL or not extensions.rows.size, "extensions need their level"
     )
     expected.rows = extensions.rows
     for serial, row in extensions.rows.items():

@@ -325,7 +325,7 @@ def _copied(
     """Yield the journal of a fork. A signal whose wait is not copied is unread again. Signals that
     answer a child call or request are copied from the whole journal, because a call that began
     before the fork point would otherwise wait forever. So are the files of effects, which are
-    recorded after the effect's own entry. `calls` is None below level 9."""
+    recorded after the effect's own entry. `calls` is None below FORK_POINT_LEVEL."""
     waits: dict[str, deque[tuple[int, Value]]] = {}
     for number, entry in enumerate(entries, 1):
         if entry.state == _WAITED:

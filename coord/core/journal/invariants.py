@@ -54,7 +54,7 @@ def check(state: State) -> None:
         invariant(serial in found or not task.journal_size, "a journal has its entries", serial)
     if state.level < JOURNALS_LEVEL:
         new = any(task.last_attempt is not None for task in state.tasks.values())
-        invariant(not found and not new, "journals and handovers came with level 4", len(found))
+        invariant(not found and not new, "journals and handovers need their level", len(found))
 
 
 def _check_inputs(state: State, found: dict[int, list[tuple[int, Entry]]]) -> None:

@@ -1,4 +1,5 @@
-"""Rules for journals that only older feature levels use."""
+"""Reads stored data: writes to journals in logs below feature level 14, and their digests below
+level 8."""
 
 from __future__ import annotations
 

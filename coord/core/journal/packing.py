@@ -64,7 +64,7 @@ class Packed:
 
 
 class Opaque(Packed):
-    """A journal that was sealed at feature level 10 or above. Only its row is different."""
+    """A journal that was sealed at OPAQUE_LEVEL or above. Only its row is different."""
 
     __slots__ = ()
 

@@ -99,7 +99,8 @@ class RequestBudget:
 
 
 def write_budget(limits: Limits, level: int) -> RequestBudget:
-    """Return the budget of a put, a delete or a transaction. Level 0 has no limits."""
+    """Return the budget of a put, a delete or a transaction. Below BOUNDS_LEVEL it has no
+    limits."""
     if level < BOUNDS_LEVEL:
         return RequestBudget(level, _UNBOUNDED, _UNBOUNDED, 1, "", "")
     return RequestBudget(

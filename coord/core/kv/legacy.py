@@ -1,4 +1,4 @@
-"""Rules for keys that only older feature levels use."""
+"""Reads stored data: the rules for keys in logs of feature level 0, and digests below level 8."""
 
 from __future__ import annotations
 

@@ -160,8 +160,8 @@ def _branch_ops(ops: Sequence[KvOp], level: int) -> int:
 
 
 def _nested_ops(txn: KvTxn, level: int) -> int:
-    """Count a nested transaction. Both branches are examined, whichever is taken; level 0
-    counts only the larger one."""
+    """Count a nested transaction. Both branches are examined, whichever is taken; below
+    BOUNDS_LEVEL, only the larger one counts."""
     if level < BOUNDS_LEVEL:
         return _op_count(txn, level)
     branches = _branch_ops(txn.success, level) + _branch_ops(txn.failure, level)
@@ -287,7 +287,7 @@ def _merge_nested(txn: KvTxn, found: _Writes, level: int) -> bool:
 def _interval(op: KvDelete, level: int) -> tuple[bytes, bytes | None]:
     """Return the interval that a deletion covers when it is checked against puts. Here etcd takes a
     range_end of b"\\0" literally, as an end before all keys, so such a deletion conflicts with no
-    put. Level 0 takes it as every key from `key` on."""
+    put. Below ETCD_RULES_LEVEL, it covers every key from `key` on."""
     return (
         (op.key, op.range_end)
         if level >= ETCD_RULES_LEVEL and op.range_end
@@ -416,8 +416,8 @@ def _plan(draft: Draft, txn: KvTxn, budget: RequestBudget) -> _Plan:
 
 
 def _check_steps(ctx: Context, store: KvStore, chosen: _Plan) -> Rejected | None:
-    """Return the first refusal. Puts are checked before reads, as in etcd; level 0 checks all steps
-    in their order."""
+    """Return the first refusal. Puts are checked before reads, as in etcd; below ETCD_RULES_LEVEL,
+    all steps are checked in their order."""
     of_reads: Rejected | None = None
     for step in _flatten(chosen):
         if isinstance(step, KvPut):

@@ -217,7 +217,8 @@ def _other_mode(name: Name, holder: str) -> Rejected:
 def _check_share(
     ctx: Context, tables: LockTables, kind: int, what: str, total: int, limit: int
 ) -> Rejected | None:
-    """Return why the calling session cannot have another lock or wait. Level 0 has no shares."""
+    """Return why the calling session cannot have another lock or wait. Shares begin at
+    QUOTAS_LEVEL."""
     own = len(held_by(tables.sessions.sessions[ctx.session_id], kind))
     if ctx.level >= QUOTAS_LEVEL and beyond_share(own + 1, total + 1, limit):
         pool = "locks" if kind == LOCK else "lock_shares" if kind == SHARE else "lock_waiters"

@@ -1,4 +1,4 @@
-"""Rules for locks that only older feature levels use."""
+"""Reads stored data: the digests of commands on locks below feature level 8."""
 
 from __future__ import annotations
 

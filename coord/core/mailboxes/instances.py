@@ -99,7 +99,7 @@ def task_ended(ctx: Context, tables: MailboxTables, task: Task) -> None:
     is_declared = is_in_declared_queue(tables, name, task)
     if mailbox is not None and mailbox.instance == task.serial:
         has_state = not mailbox.was_deleted
-    elif own or is_declared:  # one that was retried at level 8 may not have been adopted yet
+    elif own or is_declared:  # a retry below MAILBOX_RECOVERY_LEVEL did not adopt it
         has_turn = task.needs is not None and not task.needs.waits_turn and is_declared
         has_state = has_turn and not (instance_of(tables, name) or is_outdated(tables, name, task))
     else:

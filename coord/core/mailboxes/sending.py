@@ -94,7 +94,7 @@ class SendMessage:
     expected_offset: int | None = None
     reply_within_ms: int = 0
     call: JournalCall | None = None
-    receipt: Receipt | None = None  # from level 9 on
+    receipt: Receipt | None = None
 
 
 class Sent(NamedTuple):

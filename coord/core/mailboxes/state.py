@@ -76,7 +76,8 @@ class Agent:
 class Request(NamedTuple):
     """A request that can be answered. `task` is the one that made it, or 0 for a client. Then
     `user` may read the `reply`, or the `failure`, which is JSON. `offset` is that of its message,
-    or 0 before level 9. With a message ID, its outcome is kept until `repeatable_until_ms`."""
+    or 0 below MAILBOX_RECOVERY_LEVEL. With a message ID, its outcome is kept until
+    `repeatable_until_ms`."""
 
     mailbox: Name
     task: int

@@ -63,7 +63,7 @@ def _plan(tables: MailboxTables, task: Task) -> _Retry | None:
     if task.serial in tables.failed:
         letters = _still_dead(tables, task, own)
         resumes = len(letters) == len(own) and version == current_version(tables, name)
-    elif own or is_declared:  # it ended at level 8, which kept no state and no dead letters
+    elif own or is_declared:  # it ended below MAILBOX_RECOVERY_LEVEL, and left no state
         resumes = not is_outdated(tables, name, task)
     else:
         return None

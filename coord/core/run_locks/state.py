@@ -85,7 +85,7 @@ def check(state: State) -> None:
 def _check_stopping(state: State) -> None:
     blocks, kind = state.lock_tables.blocks, stopping.STOPPING_TIMER
     rows = list(blocks.stopping.items())
-    invariant(not rows or state.level >= STOPPING_LEVEL, "stopping came with level 12", rows)
+    invariant(not rows or state.level >= STOPPING_LEVEL, "stopping needs its level", rows)
     awaited = sorted((owner, serial) for serial, row in rows for owner in row.owners)
     invariant(awaited == list(blocks.awaited), "stopping attempts by owner", awaited)
     held = {(at, serial) for at, one in state.sessions.items() for serial in held_by(one, kind)}

@@ -210,7 +210,7 @@ def rebuild(ctx: Context, tables: ScheduleTables) -> None:
 def check(state: State) -> None:
     tables = schedule_tables(state)
     known = list(tables.schedules.values())
-    invariant(not known or state.level >= SCHEDULES_LEVEL, "schedules came with level 8", known)
+    invariant(not known or state.level >= SCHEDULES_LEVEL, "schedules need their level", known)
     listed = sorted([(one.wake_ms, one.name) for one in known if one.wake_ms != NEVER])
     invariant(listed == list(tables.agenda), "agenda of schedules", listed)
     counts = (

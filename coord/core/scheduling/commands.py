@@ -347,7 +347,7 @@ class SetWorker:
     labels: dict[str, str] = field(default_factory=dict)
     resources: dict[str, int] = field(default_factory=dict)
     slots: int | None = None  # None: as they were
-    version: str = ""  # from level 8 on
+    version: str = ""
 
 
 def _own_worker(state: State, namespace: str, command: SetWorker) -> Iterable[Span]:

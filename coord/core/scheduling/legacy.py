@@ -1,4 +1,5 @@
-"""Rules for scheduling that only older feature levels use."""
+"""Reads stored data: the commands for scheduling in logs below feature level 8, and their
+digests."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ class Rejections(NamedTuple):
 
     newest: int
     codes: tuple[str, ...]
-    sessions: tuple[int, ...] = ()  # from level 9 on
+    sessions: tuple[int, ...] = ()
 
 
 class Demands(NamedTuple):
@@ -70,7 +70,7 @@ class Demands(NamedTuple):
     gang: int = 0
     gang_size: int = 0
     pin: int = 0
-    rejections: Rejections | None = None  # from level 8 on
+    rejections: Rejections | None = None
 
 
 class Strategy(IntEnum):
@@ -81,7 +81,7 @@ class Strategy(IntEnum):
     CANCEL_NEWEST = 1
     CANCEL_OLDEST = 2
     REPLACE = 3
-    ORDERED = 4  # from level 8 on
+    ORDERED = 4
     ORDERED_BLOCKING = 5
 
 

@@ -29,8 +29,8 @@ class Worker:
     labels: Labels = ()
     resources: Resources = ()
     draining: bool = False
-    version: str = ""  # of its application; from level 8 on
-    code: str = ""  # its fingerprint, once it has rejected a payload; from level 8 on
+    version: str = ""  # of its application
+    code: str = ""  # its fingerprint, once it has rejected a payload
     # ---- derived
     free: dict[str, int] = field(default_factory=dict)  # below 0 while less is offered than taken
     suits: dict[ClassKey, bool] = field(default_factory=dict)  # answers of `suits_class`

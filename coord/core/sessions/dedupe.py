@@ -100,7 +100,7 @@ def keep_reply(
 
 def _drop_acknowledged(ctx: Context, tables: SessionTables, session: Session) -> None:
     """Drop a part of the acknowledged replies. Every request removes more than it adds, and none
-    has to pay for thousands. Level 0 drops all of them."""
+    has to pay for thousands. Below BOUNDS_LEVEL, all of them are dropped."""
     gone = bisect_left(session.replies, session.acked_below)
     if ctx.level >= BOUNDS_LEVEL and session.reply_bytes < ctx.limits.max_reply_bytes_per_session:
         gone = min(gone, _DROPPED_AT_ONCE)

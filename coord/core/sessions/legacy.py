@@ -1,4 +1,5 @@
-"""Rules for sessions that only older feature levels use."""
+"""Reads stored data: the rules for sessions in logs of feature level 0, and digests below level
+8."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ class Session:
     stuck: tuple[str, ...] = ()  # tasks whose handlers do not end, as reported by the worker
     namespace: str = DEFAULT_NAMESPACE  # where it was opened
     user: str = ""  # whose it is; empty if no rules held when it was opened
-    opened_with: int = 0  # the `Caller.confined_to` of whoever opened it; from level 7 on
+    opened_with: int = 0  # the `Caller.confined_to` of whoever opened it
     # ---- derived
     # Keys by kind, in the order in which the session got them.
     held: dict[int, dict[Any, None]] = field(default_factory=dict)
@@ -82,7 +82,7 @@ KeptReply = tuple[Reply, int, int]
 
 
 def _encode_session(_: int, s: Session) -> Row:
-    """Return the row of a session. What came after feature level 0 is in the row only if it is
+    """Return the row of a session. Fields that the first format lacks are in it only if they are
     set."""
     row = _session_row(s)
     if s.opened_with:

@@ -75,7 +75,7 @@ def tombstone_size(stone: Tombstone) -> int:
 
 def is_compact(tables: TaskTables, task: Task) -> bool:
     """Return whether a task is kept compactly (`coord.core.tasks.retention`). Those that completed
-    at level 0 are not."""
+    below COMPACT_TASKS_LEVEL are not."""
     if task.state is not COMPLETED:
         return False
     since = tables.compact_after

@@ -1,8 +1,8 @@
 """Why an attempt, or a task, ended without a report from its worker.
 
-From level 2 on a task holds the cause, and `last_error` is the user's own text. Up to level 1
-`last_error` holds the stored sentence of the cause, and workflow histories do so at every level.
-Stored sentences are digested and must not change; `_SHOWN` rewords them for readers."""
+A task holds the cause, and `last_error` is the user's own text. Below REASONS_LEVEL, `last_error`
+holds the stored sentence of the cause, and workflow histories do so at every level. Stored
+sentences are digested and must not change; `_SHOWN` rewords them for readers."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The tasks and workflows that are kept beyond their guaranteed retention period.
 
-From level 9 on, a dead task or a failed workflow with the default retention is not purged when that
+A dead task or a failed workflow with the default retention is not purged when that
 period ends. It gets an *extension* instead, as do its *members*, the runs kept only for it.
 Extended runs use spare capacity: quotas admit work as if they were gone, and record the *pressure*
 that has them evicted.

@@ -50,9 +50,9 @@ class Link:
     kept: bool = True
     winner: int = 0  # this task or its other copy: see `coord.core.tasks.lifecycle.hedges`
     inherited: tuple[str, ...] = ()  # the labels that a task has from its parent
-    observed: bool = False  # the parent has seen it fail; from level 10 on
-    cleanup: bool = False  # see `coord.core.tasks.controls`; from level 12 on
-    blocks: tuple[BlockId, ...] = ()  # see `coord.core.tasks.covering`; from level 13 on
+    observed: bool = False  # the parent has seen it fail
+    cleanup: bool = False  # see `coord.core.tasks.controls`
+    blocks: tuple[BlockId, ...] = ()  # see `coord.core.tasks.covering`
 
 
 class JobKind(IntEnum):

@@ -61,7 +61,7 @@ class Commit:
     signals: tuple[CommittedSignal, ...] = ()
     releases: tuple[tuple[str, int], ...] = ()
     items_in_result: bool = False  # maps take the result; otherwise empty `items` mean none
-    # ---- of any task, from level 8 on
+    # ---- of any task
     messages: tuple[Any, ...] = ()  # `coord.core.topics.records.NewMessage`
     acks: tuple[CommittedAck, ...] = ()
 

@@ -57,8 +57,8 @@ def _check_task(state: State, task: Task) -> None:
     most = attempts_allowed(state.level, task)
     invariant(0 <= task.attempt <= most, "attempts are bounded", where)
     if state.level < LOST_LEASES_LEVEL:
-        invariant(not options.max_lost_leases, "level 0 knows no bound of lost leases", where)
-        invariant(task.given_back is None, "level 0 knows no reasons", where)
+        invariant(not options.max_lost_leases, "a bound of lost leases needs its level", where)
+        invariant(task.given_back is None, "reasons need their level", where)
     invariant(task.token <= task.mod_revision, "token is a past revision", where)
     invariant(task.since_ms <= state.now_ms, "state was entered in the past", where)
     queue = state.queues.get(task.queue)
@@ -78,12 +78,12 @@ def _check_task(state: State, task: Task) -> None:
     invariant(task.wait is None or not task.finished, "a finished task waits for nothing", where)
     invariant(0 <= task.overloads <= MAX_OVERLOADS, "overloads are bounded", where)
     invariant(
-        task.spending is None or state.level >= CHARGES_LEVEL, "reports came with level 8", where
+        task.spending is None or state.level >= CHARGES_LEVEL, "reports need their level", where
     )
     if state.level < RETRY_RULES_LEVEL:
         new = options.schedule_to_start_timeout_ms or options.retry_jitter_permille
         plain = not (new or options.on_exhausted or task.overloads)
-        invariant(plain, "options of retries came with level 3", where)
+        invariant(plain, "options of retries need their level", where)
     if task.state is TaskState.SCHEDULED:
         _check_scheduled(state, task)
     elif task.state is TaskState.SUSPENDED:

@@ -1,4 +1,5 @@
-"""Rules for tasks that only older feature levels use: hand-written digests, and trims.
+"""Reads stored data: the commands for tasks in logs below feature level 14, with their trims, and
+their hand-written digests below level 8.
 
 A build that predates a field does not see it in a request. So below the field's level, a trim
 removes it before anything looks at the command."""

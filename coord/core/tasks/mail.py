@@ -40,7 +40,7 @@ class Restart(NamedTuple):
 
     state: Value
     form: int
-    labels: Labels = ()  # from level 9 on, like the next
+    labels: Labels = ()
     fairness_key: str = ""
 
 

@@ -98,7 +98,7 @@ def _load_accounts(tables: TaskTables) -> None:
         queue = tables.queues[account.queue]
         account.queue = queue.name
         tenants_of(tables.scheduling, queue.name, queue.ready).load(account)
-    for name in tables.scheduling.floors:  # below level 10, one can outlast its accounts
+    for name in tables.scheduling.floors:  # below EXACT_RESTORE_LEVEL, one outlasts its accounts
         if name in tables.queues:
             tenants_of(tables.scheduling, name, tables.queues[name].ready)
 

@@ -26,8 +26,8 @@ VALUE_COLUMNS: Final[tuple[int, ...]] = (2, 19, 21)  # of a row: payload, checkp
 
 _SERIAL_MASK: Final = (1 << 64) - 1
 _SHARED_SIZES: Final = 65_536  # bounds their cache
-_LEVEL_1_OPTIONS: Final = 11  # how many fields of `StoredOptions` there are up to level 2
-_LEVEL_3_OPTIONS: Final = 14  # and up to level 7
+_LEVEL_1_OPTIONS: Final = 11  # how many fields of `StoredOptions` the first format has
+_LEVEL_3_OPTIONS: Final = 14  # and the second
 _DEFAULT_OPTIONS: Final[Row] = tuple(StoredOptions())
 
 
@@ -92,10 +92,10 @@ class LastAttempt(NamedTuple):
     the holder released it: then `returned` is the reason, and `cause` its `ReturnCause`."""
 
     worker: str
-    attempt: int  # 0: it was before feature level 4, and nothing is known
+    attempt: int  # 0: it was below HANDOVER_LEVEL, and nothing is known
     ended_wall_ms: int
     returned: str | None
-    cause: str = ""  # from level 14 on
+    cause: str = ""
 
 
 class GivenBack(NamedTuple):
@@ -104,7 +104,7 @@ class GivenBack(NamedTuple):
     worker: str
     reason: str
     wall_ms: int
-    cause: str = ""  # a `ReturnCause`; from level 14 on
+    cause: str = ""  # a `ReturnCause`
 
 
 class Wait(NamedTuple):
@@ -160,7 +160,7 @@ class Lease:
     uses: dict[UseKey, LimitUse] | None = None
     # What its claim has pinned to a version: 1 for the task, and 1 for each workflow around it.
     pinned: int = 0
-    dialect: str = ""  # of the journals that its worker writes; from level 10 on
+    dialect: str = ""  # of the journals that its worker writes
     queued_ms: int = field(default=0, compare=False)  # only for the response; not stored
 
 
@@ -195,29 +195,29 @@ class Task:
     # Why it failed or ended without a word of its worker: a `coord.core.tasks.causes.Cause`, and
     # the number that it names.
     cause: tuple[int, int] | None = None
-    needs: Needs | None = None  # beyond a free slot; from level 3 on
+    needs: Needs | None = None  # beyond a free slot
     overloads: int = 0  # attempts that do not count, since what they call was overloaded
-    hints: Hints | None = None  # from level 3 on
-    last_attempt: LastAttempt | None = None  # that did not complete it; from level 4 on
-    wait: Wait | None = None  # until its outcome is in the journal; from level 4 on
-    flow: FlowPlace | None = None  # from level 6 on
+    hints: Hints | None = None
+    last_attempt: LastAttempt | None = None  # that did not complete it
+    wait: Wait | None = None  # until its outcome is in the journal
+    flow: FlowPlace | None = None
     # SUSPENDED because it is held or its workflow is paused, and not because its handler waits.
     parked: bool = False
-    spending: Spending | None = None  # from level 8 on
+    spending: Spending | None = None
     trace: str = ""  # see `coord.core.base.traces`; that of a workflow is not copied here
     cache_key: bytes = b""  # the digest of its arguments, if it uses `coord.core.cache`
     cached_from: int = 0  # the serial of the task whose cached result completed it
     unshared: tuple[str, int] | None = (
         None  # why its result is not cached, and which task caused it
     )
-    # The dialect of its journal, once a holder with one has written to it; from level 10 on.
+    # The dialect of its journal, once a holder with one has written to it.
     dialect: str = ""
-    release: str = ""  # see `coord.core.tasks.releases`; from level 11 on
+    release: str = ""  # see `coord.core.tasks.releases`
     is_behind: bool = False  # likewise
     is_bound: bool = False  # likewise
-    stop_error: str = ""  # see `coord.core.tasks.attempts.stopping`; from level 12 on
-    pin: ReleasePin | None = None  # from level 12 on
-    holds_key: bool = False  # it keeps its concurrency key while it is held; from level 12 on
+    stop_error: str = ""  # see `coord.core.tasks.attempts.stopping`
+    pin: ReleasePin | None = None
+    holds_key: bool = False  # it keeps its concurrency key while it is held
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
@@ -240,7 +240,7 @@ _STATES: Final = {int(state): state for state in TaskState}
 
 
 def encode_task(_: int, t: Task) -> Row:
-    """Encode a task. Fields that came after level 0 are in the row only where they are set."""
+    """Encode a task. Fields that the first format lacks are in the row only where they are set."""
     row = _task_row(t)
     back = t.given_back and t.given_back[: 4 if t.given_back.cause else 3]
     last = t.last_attempt and t.last_attempt[: 5 if t.last_attempt.cause else 4]
@@ -298,7 +298,7 @@ def _options_row(options: StoredOptions) -> Row:
 
 
 def _lease_row(lease: Lease) -> Row:
-    """Encode a lease. Fields that came after level 0 are in the row only if they are set."""
+    """Encode a lease. Fields that the first format lacks are in the row only if they are set."""
     row = (
         lease.session_id,
         lease.worker,
@@ -400,7 +400,7 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
 
 
 def _decode_later_fields(task: Task, row: GivenRow) -> None:
-    """Set the fields that came after level 0."""
+    """Set the fields that the first format lacks."""
     if row[24] is not None:
         task.given_back = GivenBack(*row[24])
     if len(row) > 25:

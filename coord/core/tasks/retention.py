@@ -1,6 +1,6 @@
 """How long completed tasks are kept, and their idempotency keys.
 
-From level 1 on, a completed task is kept compactly: it loses its payload and its checkpoint, and
+A completed task is kept compactly: it loses its payload and its checkpoint, and
 keeps its result. Such tasks form one line for each queue and retention period, oldest first, so
 only the first of a line needs a timer. A purged task may leave a tombstone, which keeps its
 idempotency key for as long as was promised. That happens because the default keeps keys longer than

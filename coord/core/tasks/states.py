@@ -26,7 +26,7 @@ class TaskState(IntEnum):
     COMPLETED = 4
     DEAD = 5
     CANCELLED = 6
-    SUSPENDED = 7  # from level 4 on
+    SUSPENDED = 7
 
 
 SCHEDULED: Final = TaskState.SCHEDULED

@@ -34,7 +34,7 @@ def check(state: State) -> None:
     tables = topic_tables(state)
     if not tables.size and not sum([len(table) for table in tables.tables()]):
         return
-    invariant(state.level >= TOPICS_LEVEL, "topics came with level 8", state.level)
+    invariant(state.level >= TOPICS_LEVEL, "topics need their level", state.level)
     owners = set(tables.deleted)
     listed = dead_letters = 0
     for topic in tables.topics.values():

@@ -278,7 +278,7 @@ class SignalTask:
     name: str
     value: Value
     signal_id: str
-    receipt: Receipt | None = None  # from level 9 on
+    receipt: Receipt | None = None
     follow_replaced: bool = field(default=False, hash=False)
 
 

@@ -1,4 +1,4 @@
-"""Rules for waits and signals that only older feature levels use."""
+"""Reads stored data: waits and signals in logs below feature level 8, and their digests."""
 
 from __future__ import annotations
 

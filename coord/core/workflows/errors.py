@@ -288,7 +288,7 @@ _COMMITS: Final = {
         "them"
     ),
     "handler": "this task is an exit handler of a finished workflow, so it cannot commit {}",
-    "cleanup": "maps that finish all items and loops over workflows need feature level 8",
+    "cleanup": "maps that finish all items and loops over workflows need a higher feature level",
 }
 
 

@@ -1,5 +1,5 @@
-"""Rules for workflows that only older feature levels use: released digests, the removal of
-fields that a level does not know, and retries and stops below level 8."""
+"""Reads stored data: the commands for workflows in logs below feature level 14: their digests, the
+removal of fields that a level does not know, and retries and stops below level 8."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 The layout is msgpack: [version, now_ms, wall_ms, [[kind, principal, session_id, sequence,
 acked_below, request_bytes], ...]]. A request in a namespace other than the default one has its name
-as a seventh element (feature level 5). `request_bytes` are the bytes that the client sent; they are
+as a seventh element. `request_bytes` are the bytes that the client sent; they are
 never encoded again. The disk and the network have their own checksums to detect damage. An entry
 that passed those but cannot be decoded here stops the node.
 """
@@ -41,7 +41,7 @@ class EnvelopeItem(NamedTuple):
 
 
 class NamespacedItem(NamedTuple):
-    """An `EnvelopeItem` with a namespace. Only builds with feature level 5 can read it."""
+    """An `EnvelopeItem` with a namespace."""
 
     kind: int
     principal: str

@@ -62,7 +62,7 @@ class KindRow(NamedTuple):
     makes a `command` from it. `encode` makes the response; None means a response of the etcd API.
     `path` is the gRPC method that takes this request, or empty if only nodes create the command.
 
-    `level` is the feature level that introduced the command; every build knows those of level 0. A
+    `level` is the feature level that introduced the command, or 0 for the first commands. A
     leader does not propose a command before its level is reached. (RAISE_LEVEL is the exception,
     because it raises the level. The leader proposes it only when the builds of all members know
     it.)"""

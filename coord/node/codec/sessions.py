@@ -6,7 +6,6 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from coord.core.base.levels import VALUES_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.sessions.commands import (
     CloseSession,
@@ -41,7 +40,7 @@ def _opened(command: OpenSession, reply: SessionOpened, lookup: Lookup) -> Messa
     return session_pb2.OpenSessionResponse(
         session_id=reply.session_id,
         ttl_ms=reply.ttl_ms,
-        accepts_compression=lookup.state.level >= VALUES_LEVEL,
+        accepts_compression=True,
     )
 
 

@@ -234,7 +234,8 @@ def _lose_lease(
     ctx: Context, tables: TaskTables, serial: int, cause: Cause, value_ms: int = 0
 ) -> None:
     """Return a task to its queue because its holder is gone, or end it if it has lost too many
-    leases. At level 0, a lost lease counts as an attempt and the task returns immediately."""
+    leases. Below LOST_LEASES_LEVEL, a lost lease counts as an attempt and the task returns
+    immediately."""
     task = tables.tasks.edit(serial)
     queue = tables.queues.edit(task.queue)
     token = task.token

@@ -1,10 +1,10 @@
 """The time between two attempts, and what happens when no attempt is left.
 
-A failed attempt is retried after its backoff, or after the delay that its worker asks for. From
-level 3 on, two mechanisms keep retries from overloading what has just failed. *Jitter* lengthens
-each wait by an amount that differs between tasks and is the same on every node. A *retry budget*
-limits a queue's retries per minute: a retry beyond it waits for its turn before its backoff starts.
-So no retry is lost, and an outage is followed by a steady stream instead of a storm."""
+A failed attempt is retried after its backoff, or after the delay that its worker asks for. Two
+mechanisms keep retries from overloading what has just failed. *Jitter* lengthens each wait by an
+amount that differs between tasks and is the same on every node. A *retry budget* limits a queue's
+retries per minute: a retry beyond it waits for its turn before its backoff starts. So no retry is
+lost, and an outage is followed by a steady stream instead of a storm."""
 
 from __future__ import annotations
 
@@ -57,15 +57,15 @@ def end_failed_attempt(
 
 
 def attempts_allowed(level: int, task: Task) -> int:
-    """Return how many attempts a task may have, as far as is known. From level 1 on, attempts that
-    lost their lease are added, because they have a limit of their own. From level 3 on, so are
-    those that met an overload."""
+    """Return how many attempts a task may have, as far as is known. From LOST_LEASES_LEVEL on,
+    attempts that lost their lease are added, because they have a limit of their own. From
+    RETRY_RULES_LEVEL on, so are those that met an overload."""
     most = task.options.max_attempts
     return most + task.lost_leases + task.overloads if level >= LOST_LEASES_LEVEL else most
 
 
 def lost_leases_allowed(task: Task) -> int:
-    """Return the number of lost leases at which a task is dead, from level 1 on."""
+    """Return the number of lost leases at which a task is dead."""
     options = task.options
     return options.max_lost_leases or max(DEFAULT_MAX_LOST_LEASES, options.max_attempts)
 

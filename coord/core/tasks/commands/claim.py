@@ -50,7 +50,7 @@ class ClaimTasks:
     max_tasks: int = field(hash=False)
     lease_ttl_ms: int = field(hash=False)
     worker: str = field(default="", hash=False)
-    journal_dialect: str = field(default="", hash=False)  # ignored below level 10
+    journal_dialect: str = field(default="", hash=False)  # ignored below DIALECTS_LEVEL
 
 
 class Claimed(NamedTuple):
@@ -102,8 +102,8 @@ def _claim_cost(state: State, namespace: str, command: ClaimTasks) -> int:
 
 
 def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | Claimed:
-    """Assign ready tasks: queue by queue as named, and each queue in its own order. From level 1
-    on, assign no more than fit into one reply, but at least one."""
+    """Assign ready tasks: queue by queue as named, and each queue in its own order. From
+    BOUNDS_LEVEL on, assign no more than fit into one reply, but at least one."""
     session_id = ctx.session_id
     if not session_id:
         return session_required("claiming")

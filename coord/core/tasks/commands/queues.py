@@ -328,7 +328,7 @@ def _redrive_cost(state: State, namespace: str, command: RedriveQueue) -> int:
 
 
 def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejected | Redriven:
-    """From level 1 on, later entries revive the tasks that do not fit into this one."""
+    """From BOUNDS_LEVEL on, later entries revive the tasks that do not fit into this one."""
     name = ctx.name(command.queue)
     if name not in tables.queues:
         return queue_not_found(command.queue)
@@ -445,7 +445,7 @@ def remove_queue(tables: TaskTables, queue: Queue) -> None:
 def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
     """Cancel and purge unfinished tasks, the running ones last."""
     ready = queue.ready
-    # Lanes came with level 3.
+    # There are no lanes below SCHEDULING_LEVEL.
     ranks = (
         ready.some_ranks(at_most) if ctx.level >= SCHEDULING_LEVEL else ready.first_ranks(at_most)
     )
@@ -465,7 +465,7 @@ def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -
 
 
 def _forget_ended(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
-    """Purge dead and cancelled tasks, and those that completed at level 0."""
+    """Purge dead and cancelled tasks, and those that completed below COMPACT_TASKS_LEVEL."""
     serials = list(islice(queue.dead, at_most))
     serials += islice(queue.cancelled, at_most - len(serials))
     retained = sum(len(line.rows) for line in queue.retained.values())

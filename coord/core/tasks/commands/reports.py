@@ -187,7 +187,7 @@ class CompleteItem:
     fencing_token: int
     result: Value
     charges: dict[str, int] | None = None
-    commit: Commit | None = None  # from level 6 on
+    commit: Commit | None = None
 
 
 @dataclass(slots=True)
@@ -392,9 +392,9 @@ class ReleaseItem:
     fencing_token: int
     delay_ms: int = 0
     reason: str = ""
-    rejected_by: str = ""  # see `coord.core.tasks.versioning`; from level 8 on
-    restart: Restart | None = None  # from level 8 on
-    cause: str = field(default="", hash=False)  # from level 14 on
+    rejected_by: str = ""  # see `coord.core.tasks.versioning`
+    restart: Restart | None = None
+    cause: str = field(default="", hash=False)
 
 
 @dataclass(slots=True)

@@ -79,12 +79,12 @@ class SubmitTasks:
     tasks: list[TaskSpec]
     refuse_infeasible: bool = False  # see `coord.core.scheduling.feasibility`
     gang: bool = False  # all tasks start together: see `coord.core.scheduling.gangs`
-    parent: Parent | None = None  # from level 8 on
-    version: str = ""  # of the submitter; from level 8 on
+    parent: Parent | None = None
+    version: str = ""  # of the submitter
     traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
-    acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace; from level 9 on
+    acks: tuple[CommittedAck, ...] = ()  # deliveries that the tasks replace
     readings: tuple[PayloadReading, ...] = field(hash=False, default=())  # added by the leader
-    receipt: Receipt | None = None  # from level 9 on
+    receipt: Receipt | None = None
 
 
 def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:

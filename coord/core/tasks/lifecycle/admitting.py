@@ -88,7 +88,7 @@ def admit(
     if origin is not None:
         specs = [_as_admitted(ctx, tables, ctx.namespace, spec, origin) for spec in specs]
     digests: Digests | Rejected = {}
-    if ctx.level >= QUOTAS_LEVEL:  # level 0 accepts everything
+    if ctx.level >= QUOTAS_LEVEL:  # everything is accepted below it
         digests = _check(ctx, tables, specs, given, origin, gang, refuse_infeasible, version)
     if isinstance(digests, Rejected):
         return digests

@@ -1,4 +1,5 @@
-"""How feature level 9 assigns depths, which `coord.core.tasks.lifecycle.holders` does since.
+"""Reads stored data: logs of feature level 9, which assigns depths in another way than
+`coord.core.tasks.lifecycle.holders`.
 
 Only a holder's direct children get the next depth, and pass it on like any label."""
 

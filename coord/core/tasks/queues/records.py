@@ -123,7 +123,7 @@ class Queue:
     deleting: bool = False  # neither accepts nor assigns tasks
     order: Order = PLAIN
     fairness_charge: int = BY_COUNT  # a `FairnessCharge`
-    placement: Placement = FIRST_COME  # from level 4 on
+    placement: Placement = FIRST_COME
     cache_hits_total: int = 0  # see `coord.core.cache`
     cache_misses_total: int = 0
     cache_clears: tuple[tuple[bytes, int], ...] = ()  # see `coord.core.tasks.cache.clears`

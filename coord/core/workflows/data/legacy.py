@@ -1,4 +1,4 @@
-"""How feature level 10 tracks lost results. Only its logs and clusters use these rules.
+"""Reads stored data: lost results in the logs and states of feature level 10.
 
 Level 10 tolerates a lost result that was empty anyway, so it records which ones held data. It also
 starts a child workflow with nulls in place of lost results, and stores their dotted paths, where ""

@@ -118,7 +118,7 @@ def _check_root(tables: FlowTables, workflow: Workflow, place: int) -> Rejected 
 
 
 def _check_workflow_input(workflow: Workflow) -> Rejected | None:
-    """Level 10 started child workflows with nulls in place of lost results."""
+    """Below READERS_FAIL_LEVEL, child workflows could start with nulls for lost results."""
     return None if workflow.lost_inputs is None else input_incomplete()
 
 

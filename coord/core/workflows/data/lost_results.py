@@ -82,8 +82,8 @@ def is_known_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
 
 def is_lost(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     """Like `is_known_lost`, but also for a compensated node, and for a map whose tasks were deleted
-    below level 10. A replica that has since loaded a snapshot misses the latter, so the state
-    machine must not ask about maps."""
+    below EXACT_RESTORE_LEVEL. A replica that has since loaded a snapshot misses the latter, so the
+    state machine must not ask about maps."""
     if is_known_lost(tables, workflow, place):
         return True
     place = source_of(tables, workflow, place)

@@ -178,7 +178,7 @@ ItemRow = tuple[CommittedItem, ...]
 
 def maps_returned_lists(workflow: Workflow) -> bool:
     """Return whether a returned list counts as the items of a task that commits none. This holds
-    for runs that were started at feature level 8 or later."""
+    for runs that were started at LISTS_LEVEL or later."""
     return workflow.began_at_level_8
 
 

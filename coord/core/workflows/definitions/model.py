@@ -184,7 +184,7 @@ class Node(NamedTuple):
     loop: Loop | None = None
     compensate: TaskSpec | None = None
     input: tuple[Argument, ...] = ()
-    computed: tuple[Argument, ...] = ()  # see `coord.core.workflows.data.computed`; from level 8 on
+    computed: tuple[Argument, ...] = ()  # see `coord.core.workflows.data.computed`
 
 
 class Keys(NamedTuple):
@@ -229,7 +229,7 @@ class Definition(NamedTuple):
     output: str = ""
     input_schema: bytes = b""
     cleanup: Cleanup = NO_CLEANUP
-    keys: Keys | None = None  # from level 8 on
+    keys: Keys | None = None
 
 
 def digests_of(nodes: tuple[Node, ...]) -> set[str]:

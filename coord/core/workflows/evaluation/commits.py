@@ -130,7 +130,7 @@ def _check_children(
 ) -> Rejected | None:
     """Their names are short enough, and the caller may start their workflows and submit to their
     queues. Whoever works on a task may add to its queue. Any other queue may be one that the
-    definition guards with an approval, though below level 7 those were allowed too."""
+    definition guards with an approval, though below ADDED_NODES_LEVEL those were allowed too."""
     flow = task.flow
     if flow is None or not commit.children:
         return None
@@ -371,8 +371,8 @@ def _budgets_of(ctx: Context, tables: FlowTables, node: Node) -> tuple[tuple[str
 
 
 def _sharing(level: int, budgets: tuple[tuple[str, int], ...], node: Node) -> Node:
-    """Return a node whose task, or whose workflow from feature level 7 on, shares these budgets, so
-    that a planner cannot leave its own."""
+    """Return a node whose task, or whose workflow from SHARED_BUDGETS_LEVEL on, shares these
+    budgets, so that a planner cannot leave its own."""
     does = node.does
     if not budgets:
         return node

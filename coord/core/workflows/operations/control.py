@@ -83,7 +83,7 @@ class SignalWorkflow:
     name: str
     value: bytes
     signal_id: str
-    receipt: Receipt | None = None  # from level 9 on
+    receipt: Receipt | None = None
 
 
 class WorkflowSignalled(NamedTuple):
@@ -235,7 +235,7 @@ class ControlNode:
     result: bytes = b""
     facts: Facts = ()
     reason: str = ""
-    items: tuple[CommittedItem, ...] = ()  # from level 7 on
+    items: tuple[CommittedItem, ...] = ()
 
 
 _NODE_CONTROLS: Final = frozenset(int(one) for one in NodeControl)

@@ -101,7 +101,7 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
     for digest in sorted(digests_of(command.definition.nodes)):
         if find_definition(tables, ctx.namespace, digest) is None:
             return definition_not_found(digest)
-    # From level 9 on, deleted definitions do not count, because failed runs keep them for weeks.
+    # Deleted definitions do not count, because failed runs keep them for weeks.
     counts_deleted = ctx.level < DELETED_DEFINITIONS_LEVEL and stored is None
     limit = ctx.limits.max_definitions
     count = len(tables.definitions) if counts_deleted else tables.live_definitions

@@ -81,8 +81,8 @@ class StartWorkflow:
     input: bytes
     attributes: Facts = ()
     retention_ms: int = 0
-    parent: Parent | None = None  # from level 8 on
-    version: AppVersion | None = None  # of the starter; from level 8 on
+    parent: Parent | None = None
+    version: AppVersion | None = None  # of the starter
     trace: str = field(default="", hash=False)
 
 

@@ -75,7 +75,7 @@ class UpgradeWorkflow:
 
     id: str
     definition: str
-    version: AppVersion | None = None  # for what it starts from now on; from level 8 on
+    version: AppVersion | None = None  # for what it starts from now on
 
 
 class WorkflowUpgraded(NamedTuple):

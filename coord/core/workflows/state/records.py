@@ -256,17 +256,17 @@ class Workflow:
     turn: Turn | None = None
     fairness_key: str = ""  # of its tasks that have none of their own
     version: str = ""  # see `coord.core.workflows.evaluation.node_tasks`
-    stopped: int = 0  # the revision at which it began to stop; from level 8 on
+    stopped: int = 0  # the revision at which it began to stop
     resumes: int = 0  # how often it was resumed after its end
     forked_from: str = ""  # the id of its source
     forked_at: str = ""  # the name of the node
     inputs: tuple[tuple[str, Value], ...] = ()  # that forks have given to nodes, by their names
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     trace: str = ""  # see `coord.core.base.traces`
-    retention_given: bool = False  # by its starter; from level 9 on
+    retention_given: bool = False  # by its starter
     lost_inputs: tuple[str, ...] | None = None
-    """None unless level 10 started it although its input lacked a deleted result. Only that level
-    uses the paths: see `coord.core.workflows.data.legacy`."""
+    """None unless it was started below READERS_FAIL_LEVEL although its input lacked a deleted
+    result. Only those rules use the paths: see `coord.core.workflows.data.legacy`."""
     # ---- derived
     extended_until_ms: int = 0  # see `coord.core.workflows.lifecycle.extending`
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
@@ -329,14 +329,15 @@ class FlowNode:
     grown: int = 0  # of a map: tasks that have ended before the nodes that they have added
     tail_before: int = -1  # of a loop: `tail` as of the time before
     is_list: bool = False  # `results` is a list, however long
-    call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
+    call: int = 0  # a hash of what it does and its input, if a task has added it
     redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
     cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
-    lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted; from level 10 on
-    lost_results: bytes = b""  # a bitmap of the results that were deleted; from level 10 on
+    lost: bytes = b""  # of a map: a bitmap of the units whose tasks were deleted
+    lost_results: bytes = b""  # a bitmap of the results that were deleted
     lost_data: bool = False
     """A result that the node copied from a child workflow or the source of a fork was deleted.
-    Level 10 also sets it for the node's own tasks, but only for a result that was not empty."""
+    Below READERS_FAIL_LEVEL, it is also set for the node's own tasks, but only for a result that
+    was not empty."""
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 

@@ -11,10 +11,7 @@ from google.protobuf.message import Message
 from coord.core.attachments.queries import may_have_pointers
 from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.levels import (
-    CACHE_SHARING_LEVEL,
-    CLAIM_CLOCKS_LEVEL,
     CONTROLS_LEVEL,
-    LOST_LEASES_LEVEL,
     NAMESPACES_LEVEL,
     PLACEMENT_LEVEL,
     PRIORITY_LEVEL,
@@ -308,20 +305,19 @@ class ClaimResponse:
             lease_ttl_ms=lease_ttl_ms,
         )
         state = lookup.state
-        if state.level >= CLAIM_CLOCKS_LEVEL:
-            claimed.feature_level = state.level
-            claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
-            claimed.submitted_unix_ms = task.submitted_wall_ms
-            show_trace(state, task, claimed)
-            if (task.cache_key or task.kept or task.flow) and state.level >= CACHE_SHARING_LEVEL:
-                claimed.feeds_cache = bool(dependents(state.task_tables, task))
-            if is_hedged(state.task_tables, task):
-                claimed.hedged = True
-            if is_under_lock(state.level, state.task_tables, task):
-                claimed.under_lock = True
-            if task.queue[0] in state.task_tables.scheduling.hard_budgets:
-                claimed.has_hard_budgets = True
-            claimed.has_retry_policy = has_retry_policy(task.options)
+        claimed.feature_level = state.level
+        claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
+        claimed.submitted_unix_ms = task.submitted_wall_ms
+        show_trace(state, task, claimed)
+        if task.cache_key or task.kept or task.flow:
+            claimed.feeds_cache = bool(dependents(state.task_tables, task))
+        if is_hedged(state.task_tables, task):
+            claimed.hedged = True
+        if is_under_lock(state.level, state.task_tables, task):
+            claimed.under_lock = True
+        if task.queue[0] in state.task_tables.scheduling.hard_budgets:
+            claimed.has_hard_budgets = True
+        claimed.has_retry_policy = has_retry_policy(task.options)
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read, node)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):
@@ -341,7 +337,7 @@ class ClaimResponse:
 
 
 def _show_rare(state: State, task: Task, claimed: task_pb2.ClaimedTask) -> None:
-    if task.lost_leases and state.level >= LOST_LEASES_LEVEL:
+    if task.lost_leases:
         claimed.max_lost_leases = lost_leases_allowed(task)
     is_child = task.flow is not None or task.serial in state.task_tables.family.links
     if fallback := state.task_tables.releases.fallback(state.level, task, is_child=is_child):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coord.core.base.levels import WAITS_LEVEL
 from coord.core.base.values import Read, size_of
 from coord.core.journal.calls import JournalCall
 from coord.core.journal.queries import MAX_TAIL_BYTES, entry_of, handover, journal_of
@@ -67,11 +66,7 @@ def handover_message(
     holder reads what does not fit."""
     found = handover(state, task, last, min(room, MAX_TAIL_BYTES))
     entries, serial = journal_of(state).entries, task.serial
-    wait = (
-        task.wait
-        if state.level >= WAITS_LEVEL and task.wait is not None and task.wait.key
-        else None
-    )
+    wait = task.wait if task.wait is not None and task.wait.key else None
     return pb.Handover(
         wait_key=wait.key if wait else "",
         wait_deadline_ms=wait.ends_at_ms if wait else 0,

@@ -332,15 +332,14 @@ export type NodeStatusResponse = Message<"coord.v1.NodeStatusResponse"> & {
   epoch: string;
 
   /**
-   * The client addresses of all members; empty if the node runs an older version.
+   * The client addresses of all members.
    *
    * @generated from field: repeated string member_addresses = 196;
    */
   memberAddresses: string[];
 
   /**
-   * The number of open sessions. Clients probe a cluster with many sessions less often. Absent if
-   * the node runs an older version, which also ignores the fields of the request.
+   * The number of open sessions. Clients probe a cluster with many sessions less often.
    *
    * @generated from field: optional uint64 sessions = 197;
    */

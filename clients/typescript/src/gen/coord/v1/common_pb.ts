@@ -107,7 +107,7 @@ export const CompressedValueSchema: GenMessage<CompressedValue> = /*@__PURE__*/
 /**
  * Makes a request happen once, however soon its target is purged. The same write publishes an empty
  * message with this ID to an existing topic. For the topic's dedupe_ms, any request with the same
- * receipt fails with IDEMPOTENCY_CONFLICT. Requires feature level 9.
+ * receipt fails with IDEMPOTENCY_CONFLICT.
  *
  * @generated from message coord.v1.Receipt
  */
@@ -132,8 +132,7 @@ export const ReceiptSchema: GenMessage<Receipt> = /*@__PURE__*/
 
 /**
  * A W3C trace context. It is stored with a new task or workflow and passed to its workers. It is not
- * part of any digest, so a repeated request may carry another one. It is ignored if it is malformed,
- * and below feature level 8.
+ * part of any digest, so a repeated request may carry another one. It is ignored if it is malformed.
  *
  * @generated from message coord.v1.TraceContext
  */
@@ -152,8 +151,7 @@ export type TraceContext = Message<"coord.v1.TraceContext"> & {
 
   /**
    * The request context for middleware, as a W3C `baggage` header. It needs no `traceparent`.
-   * Children and forks without one inherit it. Ignored if it is longer than 256 characters, and
-   * below feature level 9.
+   * Children and forks without one inherit it. Ignored if it is longer than 256 characters.
    *
    * @generated from field: optional string baggage = 3;
    */

@@ -72,7 +72,7 @@ export type FencedTxnRequest = Message<"coord.v1.FencedTxnRequest"> & {
 
   /**
    * Up to 8 prefixes that end with a slash. Their keys and named blobs are deleted when the task of
-   * the first fence is purged. Ignored below feature level 10.
+   * the first fence is purged.
    *
    * @generated from field: repeated string own = 4;
    */

@@ -217,7 +217,7 @@ export type JournalItem = Message<"coord.v1.JournalItem"> & {
 
   /**
    * Up to 1,024 bytes that describe the call, such as whether it was paid for, in the SDK's
-   * encoding. They are stored when the entry is created, and ignored below feature level 10.
+   * encoding. They are stored when the entry is created.
    *
    * @generated from field: string marks = 630;
    */

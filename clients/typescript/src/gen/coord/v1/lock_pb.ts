@@ -395,7 +395,7 @@ export type EnterLockRequest = Message<"coord.v1.EnterLockRequest"> & {
 
   /**
    * The lock protects only data in the cluster, such as a named workspace. A backup has both, so the
-   * block keeps the lock after a restore, with a new token. Ignored below feature level 12.
+   * block keeps the lock after a restore, with a new token.
    *
    * @generated from field: bool survives_restore = 6;
    */

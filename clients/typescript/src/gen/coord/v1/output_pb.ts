@@ -187,8 +187,7 @@ export type FollowTask = Message<"coord.v1.FollowTask"> & {
   number: bigint;
 
   /**
-   * If a later submit replaces this debounced task, continue with its successor. Older nodes ignore
-   * this.
+   * If a later submit replaces this debounced task, continue with its successor.
    *
    * @generated from field: bool follow_replaced = 291;
    */

@@ -214,7 +214,7 @@ export type ClaimRequest = Message<"coord.v1.ClaimRequest"> & {
    * A name for the way in which the worker uses journals, such as its library's: up to 64 lowercase
    * letters, digits, dots, hyphens and underscores. Once the worker has written to a task's journal
    * or suspended it, only workers with this name get the task, and they get no task that others have
-   * begun. Empty = "plain", unless journal_format is set. Other names need feature level 10.
+   * begun. Empty = "plain", unless journal_format is set.
    *
    * @generated from field: string journal_dialect = 161;
    */
@@ -385,14 +385,14 @@ export type ClaimedTask = Message<"coord.v1.ClaimedTask"> & {
   payloadForm: PayloadForm;
 
   /**
-   * The cluster's feature level, or 0 if it is below 8.
+   * The cluster's feature level.
    *
    * @generated from field: uint32 feature_level = 60;
    */
   featureLevel: number;
 
   /**
-   * When the node created this response, in cluster time and Unix time. 0 below feature level 8.
+   * When the node created this response, in cluster time and Unix time.
    *
    * @generated from field: uint64 cluster_time_ms = 61;
    */
@@ -490,14 +490,14 @@ export type ClaimedTask = Message<"coord.v1.ClaimedTask"> & {
   underLock: boolean;
 
   /**
-   * The task was given a retry option. One that equals the default counts from feature level 12.
+   * The task was given a retry option, even one that equals the default.
    *
    * @generated from field: bool has_retry_policy = 611;
    */
   hasRetryPolicy: boolean;
 
   /**
-   * How long the task was ready before this claim. 0 below feature level 8.
+   * How long the task was ready before this claim.
    *
    * @generated from field: uint64 queued_ms = 232;
    */
@@ -570,7 +570,7 @@ export type HeartbeatItem = Message<"coord.v1.HeartbeatItem"> & {
 
   /**
    * Postpones the attempt timeout and the progress timeout by this long, because a debugger has
-   * stopped the handler. The total timeout is unaffected. Requires feature level 9.
+   * stopped the handler. The total timeout is unaffected.
    *
    * @generated from field: uint32 paused_ms = 5;
    */
@@ -579,7 +579,7 @@ export type HeartbeatItem = Message<"coord.v1.HeartbeatItem"> & {
   /**
    * Reports that the worker has given up waiting for interrupted work, which may therefore outlive
    * its locks. The task keeps the first 1,024 characters. It is accepted from the current holder and
-   * from a stopping attempt, and ignored below feature level 12.
+   * from a stopping attempt.
    *
    * @generated from field: string stop_error = 6;
    */
@@ -920,9 +920,9 @@ export type ReleaseItem = Message<"coord.v1.ReleaseItem"> & {
   rejectedBy: string;
 
   /**
-   * The code for `reason`, such as CHANGED_CODE or LOST_LOCK. If it is empty or unknown, and below
-   * feature level 14, the cluster derives it: a `reason` that begins with
-   * "the replay differs from the journal: " has a cause of a replay.
+   * The code for `reason`, such as CHANGED_CODE or LOST_LOCK. If it is empty or unknown, the cluster
+   * derives it: a `reason` that begins with "the replay differs from the journal: " has a cause of a
+   * replay.
    *
    * @generated from field: string cause = 710;
    */
@@ -1407,7 +1407,7 @@ export type WaitTasksRequest = Message<"coord.v1.WaitTasksRequest"> & {
   omitPayload: boolean;
 
   /**
-   * Respond as soon as any task finishes, and omit the unfinished ones. Older nodes ignore this.
+   * Respond as soon as any task finishes, and omit the unfinished ones.
    *
    * @generated from field: bool until_any = 4;
    */
@@ -1422,7 +1422,7 @@ export type WaitTasksRequest = Message<"coord.v1.WaitTasksRequest"> & {
 
   /**
    * If a later submit replaces a debounced task, wait for its successor instead. That is reported
-   * under the requested ID, and `merged_into` has its own. Older nodes ignore this.
+   * under the requested ID, and `merged_into` has its own.
    *
    * @generated from field: bool follow_replaced = 291;
    */
@@ -1472,7 +1472,7 @@ export type WaitTasksResponse = Message<"coord.v1.WaitTasksResponse"> & {
   unknownTaskIds: string[];
 
   /**
-   * As in the request. Older nodes never set it.
+   * As in the request.
    *
    * @generated from field: bool shared = 5;
    */
@@ -1515,7 +1515,6 @@ export type CancelTaskRequest = Message<"coord.v1.CancelTaskRequest"> & {
 
   /**
    * If later submits have replaced this debounced task, up to 1,000 times, cancel its successor.
-   * Ignored below feature level 10.
    *
    * @generated from field: bool follow_replaced = 291;
    */
@@ -1803,7 +1802,7 @@ export const Tasks: GenService<{
     output: typeof CancelTaskResponseSchema;
   },
   /**
-   * Pauses or resumes a task and its descendants. Requires feature level 12.
+   * Pauses or resumes a task and its descendants.
    *
    * @generated from rpc coord.v1.Tasks.Pause
    */

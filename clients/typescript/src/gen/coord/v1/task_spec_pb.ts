@@ -53,7 +53,7 @@ export type Parent = Message<"coord.v1.Parent"> & {
   /**
    * The request's one task is a cleanup. It is suspended until the parent has completed, or was
    * cancelled or purged, and until the parent's work and called descendants have stopped. It then
-   * gets the label "coord/exit_state": completed, cancelled or dead. Requires feature level 12.
+   * gets the label "coord/exit_state": completed, cancelled or dead.
    *
    * @generated from field: bool cleanup = 5;
    */
@@ -61,7 +61,7 @@ export type Parent = Message<"coord.v1.Parent"> & {
 
   /**
    * With `called`: the parent waits for the children, as in ctx.call. The locks that wait for the
-   * parent then wait for them too. Ignored below feature level 13.
+   * parent then wait for them too.
    *
    * @generated from field: bool awaited = 6;
    */
@@ -336,8 +336,7 @@ export type TaskSpec = Message<"coord.v1.TaskSpec"> & {
   size: bigint;
 
   /**
-   * Not part of any digest: neither an idempotency key nor a workflow definition depends on it. Ignored
-   * below feature level 8.
+   * Not part of any digest: neither an idempotency key nor a workflow definition depends on it.
    *
    * @generated from field: coord.v1.PayloadForm payload_form = 40;
    */
@@ -370,7 +369,7 @@ export type TaskSpec = Message<"coord.v1.TaskSpec"> & {
   /**
    * A dead task with pending cleanups can be retried for this long. Then its called children are
    * cancelled, and the cleanups start. 0 and 1 = immediately, and both are stored as 1. Unset = when
-   * the task is cancelled or purged. Requires feature level 13.
+   * the task is cancelled or purged.
    *
    * @generated from field: optional uint64 clean_up_after_ms = 300;
    */
