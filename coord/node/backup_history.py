@@ -15,7 +15,6 @@ from google.protobuf.message import Message
 from coord.common.records import dataclass
 from coord.core.backups.commands import MAX_BRANCHES
 from coord.core.backups.state import backups_of
-from coord.core.base.levels import BACKUP_BRANCHES_LEVEL
 from coord.core.cluster.hold import revision_after_restore
 from coord.node.codec.backups import BackupKind
 from coord.node.codec.commands import decode
@@ -74,8 +73,6 @@ class BackupHistory:
     def ancestry(self, term: int) -> Ancestry | None:
         """Return the ancestry of the files that this node writes for its leadership in a term, or
         None until a survey has begun its branch."""
-        if self._backend.state.level < BACKUP_BRANCHES_LEVEL:
-            return Ancestry()
         return self._opened.get(term)
 
     def reset(self) -> None:
@@ -120,7 +117,7 @@ class BackupHistory:
         self._report(listing, own, others, shared)
         files = sum(len(one.files) for one in listing.histories)
         self._watch_at = asyncio.get_running_loop().time() + _WATCH_S + files * _WATCH_S_PER_FILE
-        if to_write and ancestry.branch:
+        if to_write:
             if backups_of(backend.state).branches.current != ancestry.branch:
                 is_complete = series not in map(series_of, listing.unreadable)
                 floor = await self._store.in_thread(
@@ -151,10 +148,7 @@ class BackupHistory:
 
     def _ancestry_in_state(self, term: int, applied: int) -> Ancestry:
         """Return this leader's ancestry, with a new branch ID if it has none yet."""
-        state = self._backend.state
-        if state.level < BACKUP_BRANCHES_LEVEL:
-            return Ancestry()
-        branches = backups_of(state).branches
+        branches = backups_of(self._backend.state).branches
         branch = branches.current if branches.term == term else ""
         ended = dict(branches.ended) or {"": applied}
         return Ancestry(branch or new_branch(), ended, branches.floor)
@@ -173,10 +167,7 @@ class BackupHistory:
         is_replaced = any(
             rival.succeeds(one) for rival in rivals for one in kin if one not in others
         )
-        has_branches = self._backend.state.level >= BACKUP_BRANCHES_LEVEL
-        self.needs_backup = is_replaced or (
-            has_branches and bool(others) and shared.issuperset(own.backups)
-        )
+        self.needs_backup = is_replaced or (bool(others) and shared.issuperset(own.backups))
         activity = self._backend.backups
         if rivals and not activity.is_forked:
             log.warning("backup.forked", other_files=[one.tip.name for one in rivals])
@@ -196,7 +187,8 @@ class BackupHistory:
             replaced = [one for one in others if one.cluster_id in ("", backend.cluster_id)]
             return record_of(replaced, unreadable)
         kin = [one for one in listing.histories if one.series == own.series]
-        if any(one.backups for one in kin) and not listing.unreadable:  # release 0.8.0 began it
+        # Stored backups that have no branch lack that record, so it is derived from them.
+        if any(one.backups for one in kin) and not listing.unreadable:
             return record_of([other for other in others if any(one.succeeds(other) for one in kin)])
         return None
 

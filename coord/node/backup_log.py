@@ -16,7 +16,6 @@ import structlog
 
 from coord.common.records import dataclass
 from coord.core.backups.state import backups_of
-from coord.core.base.levels import LOG_BACKUP_LEVEL
 from coord.node.backup_history import BackupHistory
 from coord.node.codec.envelope import decode_envelope
 from coord.node.config import ServerConfig
@@ -42,7 +41,6 @@ _ENTRY_OVERHEAD_BYTES: Final = 16  # so that small entries count too
 _MAX_RETRY_S: Final = 10.0
 _SLOW_S: Final = 20.0
 _LAST_PIECE_S: Final = 2.0  # by which a slow destination can delay a shutdown
-_LEVEL_TOO_LOW: Final = "the cluster's upgrade is not complete; run 'coord cluster level raise'"
 
 log = structlog.get_logger("coord.backup")
 
@@ -93,7 +91,7 @@ class LogBackup:
         """Begin a chain at a backup of the current state, if one is needed."""
         backend = self._backend
         is_first = not backups_of(backend.state).slot_unix_ms
-        if (self.needs_backup or is_first) and backend.state.level >= LOG_BACKUP_LEVEL:
+        if self.needs_backup or is_first:
             start = Piece(name, index, index, backend.leadership.term, backend.state.wall_ms)
             self._chain, self.needs_backup, self._due = _Chain(start, key, start.term), True, 0.0
 
@@ -122,14 +120,11 @@ class LogBackup:
             await self._finish()
 
     async def _lead(self) -> None:
-        backend, leadership = self._backend, self._backend.leadership
+        leadership = self._backend.leadership
         term, self._due = leadership.term, 0.0
         while leadership.is_leader and leadership.term == term:
             self._collect(self._chain)
-            if backend.state.level < LOG_BACKUP_LEVEL:
-                if backend.state.level:  # a new cluster raises its level in a moment
-                    self._report(_LEVEL_TOO_LOW)
-            elif self._is_due():
+            if self._is_due():
                 await self._step()
             await leadership.wait_for_change(_POLL_S)
 
@@ -176,7 +171,7 @@ class LogBackup:
             await self._find_chain(key)
         if (chain := self._chain) is None:
             return
-        if self.history.ancestry(chain.term) is None:  # the feature level was raised
+        if self.history.ancestry(chain.term) is None:  # its term has no branch yet
             await self._watched(self.history.survey())
         await self._store(chain, await self._confirmed_time())
         if self.needs_backup or chain is not self._chain:

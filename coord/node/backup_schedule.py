@@ -20,7 +20,6 @@ import structlog
 
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
-from coord.core.base.levels import BACKUPS_LEVEL, HISTORY_COPY_LEVEL
 from coord.node.backup_history import BackupHistory, Survey, submit
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
@@ -46,10 +45,6 @@ _HAND_OVER_PAUSES_S: Final = 30.0, 3_600.0  # the first and the longest: every c
 _S3_REJECTS_TIME: Final = "RequestTimeTooSkewed"
 # A completed slot that lies further ahead than this came from a wrong clock.
 _MAX_CLOCK_SKEW_MS: Final = 600_000
-_LEVEL_TOO_LOW: Final = (
-    "the cluster's upgrade is not complete; run 'coord cluster level raise', and until then use "
-    "'coord backup create'"
-)
 _NOT_PRUNED: Final = (
     "the backup was stored, but some old files remain: {}. If a retention lock protects them, "
     "raise backup_keep until it covers the lock's period"
@@ -104,9 +99,6 @@ class BackupSchedule:
         if not self._backend.leadership.is_ready_leader or state.ctx.on_hold:
             self._reset_backoff()
             self._history.reset()
-        elif state.level < BACKUPS_LEVEL:
-            if state.revision:  # a new cluster raises its level in a moment
-                self._report(_LEVEL_TOO_LOW)
         elif self._due_slot() is None:
             await self._history.watch()
         elif loop.time() >= self._retry_at:
@@ -186,8 +178,7 @@ class BackupSchedule:
             place, backend.cluster_id, series_id, survey.ancestry, self._history.headers
         )
         name, problem = _name_for(slot, series, survey), ""
-        # Until an upgrade is complete, the previous release must be able to restore the file.
-        history = config.backup_history and backend.state.level >= HISTORY_COPY_LEVEL
+        history = config.backup_history
         try:
             await self._store(place, series, survey.term, name, key, history=history)
         except _HistoryError as error:

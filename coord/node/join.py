@@ -202,7 +202,7 @@ def _keep(directory: Path, places: _Places, reply: pb.JoinResponse) -> None:
     """Write the files. The configuration comes last: it says that the node has joined."""
     identity = identity_of(x509.load_pem_x509_certificate(reply.certificate))
     if identity is None:
-        raise JoinError("the cluster issued a certificate without an identity; upgrade its nodes")
+        raise JoinError("the cluster issued a certificate without an identity")
     configuration = NodeConfiguration(
         reply.cluster_id,
         identity.name,

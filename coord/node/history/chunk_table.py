@@ -13,7 +13,7 @@ from coord.node.history.chunks import BRANCH, DIGEST_BYTES, MAX_CHILDREN, Chunks
 from coord.node.history.records import DamagedError
 
 FORMAT_WITH_CHUNKS: Final = 3
-"""A segment gets this format with its first chunk. Older builds do not open it."""
+"""A segment gets this format with its first chunk."""
 
 _SCHEMA: Final = (
     "CREATE TABLE IF NOT EXISTS main.chunks (digest BLOB UNIQUE, data BLOB)",

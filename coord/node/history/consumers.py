@@ -23,7 +23,7 @@ PART: Final = 10
 """The length of one hash in a path."""
 
 UNKNOWN: Final = "0" * PART
-"""The path of the records that an older release has written."""
+"""The path of the stored records that name no consumer."""
 
 _TENANT_LABEL: Final = "tenant"
 _MAX_DEPTH: Final = 100

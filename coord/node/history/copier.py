@@ -13,7 +13,7 @@ from typing import Final, Protocol
 import msgpack
 import structlog
 
-from coord.core.base.levels import HISTORY_COPY_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.node.history.catalog import FILLABLE, Gap, GapReason, outside
 from coord.node.history.history import History
 from coord.node.history.pages import Page, PageReader, Wanted
@@ -66,8 +66,6 @@ class Copier:
         peers = [one for one in self._link.others() if self._to_copy(one)]
         if not peers:
             return "checking for gaps" if self._history.has_unwritten_gaps else ""
-        if self._machine.state.level < HISTORY_COPY_LEVEL:
-            return "copying starts once the cluster's upgrade is complete"
         working = [one for one in peers if one not in self._problems]
         if working:
             return f"copying from {working[0]}"
@@ -78,7 +76,8 @@ class Copier:
         self._link.receive = self._receive
         try:
             while True:
-                if self._machine.state.level >= HISTORY_COPY_LEVEL:
+                # Until the first raise, the store must stay readable by the build that wrote it.
+                if self._machine.state.level >= LOWEST_LEVEL:
                     for peer_id in self._link.others():
                         await self._copy_from(peer_id)
                 await asyncio.sleep(_POLL_S)

@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from coord.core.base.levels import HISTORY_CHUNKS_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.base.request import Event
 from coord.core.history.state import Erasure, HistorySettings, HistoryTables, history_tables
 from coord.node.history.capture import Capture
@@ -222,6 +222,12 @@ class History(Part):
         if is_idle and (must_shrink or self._has_news):
             self._flush(evict=True)
 
+    @property
+    def _may_rewrite(self) -> bool:
+        """Whether stored runs may be moved or split into chunks. Below the lowest level that a node
+        serves, the store must stay readable by the build that wrote it."""
+        return self._machine.state.level >= LOWEST_LEVEL
+
     def _flush(self, *, sync: bool = False, evict: bool = False) -> None:
         if self._is_open and self.tables.settings.began_wall_ms:
             self._write(sync=sync, evict=evict)
@@ -237,10 +243,9 @@ class History(Part):
         if evict:
             batch.allowed_bytes = self._allowed_bytes()
             batch.now_ms = self._wall_ms() if self.may_expire() else 0
-            # Moving the runs of smaller consumers needs disk space, and older builds could not
-            # complete a move that a crash has interrupted.
+            # Moving the runs of smaller consumers needs disk space.
             has_space = self._spare_bytes() >= self._settings.budget_bytes // 8
-            if state.level >= HISTORY_CHUNKS_LEVEL and (has_space or self._in_memory):
+            if self._may_rewrite and (has_space or self._in_memory):
                 batch.adopted = self._machine.values.adopted
         held = b"".join([row[7] for row in rows])
 
@@ -289,11 +294,7 @@ class History(Part):
                 then(result)
             for segment, held in changed.items():
                 self._values.replace(segment, held)
-            if (
-                usage.has_unshared
-                and self._is_open
-                and self._machine.state.level >= HISTORY_CHUNKS_LEVEL
-            ):
+            if usage.has_unshared and self._is_open and self._may_rewrite:
                 self._sharer.start()
             if error is not None and not future.done():
                 future.set_exception(error)

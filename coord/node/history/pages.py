@@ -47,8 +47,8 @@ class Page(NamedTuple):
     chunks: Mapping[bytes, bytes] = {}
 
     def encode(self) -> bytes:
-        """Return the form in which the page is sent."""
-        return sealed(msgpack.packb(self if self.chunks else self[:-1]))  # as older builds do
+        """Return the form in which the page is sent or backed up. It omits empty `chunks`."""
+        return sealed(msgpack.packb(self if self.chunks else self[:-1]))
 
     @staticmethod
     def decode(data: bytes) -> Page:

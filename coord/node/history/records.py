@@ -5,7 +5,7 @@ calls. Its key is the revision at which that happened, so it is the same on ever
 reads only the `Head`.
 
 Records are msgpack arrays with a checksum. They outlive upgrades, so fields may only be appended,
-with a default. Older builds reject fields that they do not know, and can read the store after a
+with a default. A build rejects fields that it does not know, and must read the store after a
 rollback, so a new field also needs a feature level: see `fields_at`."""
 
 from __future__ import annotations

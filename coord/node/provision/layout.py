@@ -92,10 +92,7 @@ class ClusterPlan:
 
     def as_json(self) -> str:
         """Return the record of the plan."""
-        values = {"format": _FORMAT, **asdict(self)}
-        if not self.extra_hosts:
-            del values["extra_hosts"]  # releases before 0.9.0 reject the key
-        return json.dumps(values, indent=2) + "\n"
+        return json.dumps({"format": _FORMAT, **asdict(self)}, indent=2) + "\n"
 
 
 def plan_in(text: str) -> ClusterPlan:

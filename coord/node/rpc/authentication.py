@@ -240,7 +240,7 @@ class Authenticator:
         if not configured or knows_secret(self._host.state, configured):
             return
         if secret_hash_in(credentials_in(call.metadata)) == configured:
-            # Clients of every release retry this reason.
+            # Clients retry this reason.
             raise CallError(Code.UNAVAILABLE, ServiceReason.NO_LEADER, _NOT_REGISTERED)
 
     def _patience_s(self) -> float:
@@ -390,7 +390,7 @@ class Authenticator:
 
 def anybody(call: Call) -> Caller:
     """Return the caller of a call where nobody has to identify itself. A call counts as forwarded
-    if it says so. (Earlier builds do not name the node; they send "1".)"""
+    if it says so."""
     forwarder = call.metadata.get(FORWARDED_KEY)
     return STRANGER if forwarder is None else Caller(ANONYMOUS, str(forwarder))
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coord.core.base.levels import VALUES_LEVEL
 from coord.node.codec.compressed import add_keys, plain_size
 from coord.node.codec.kinds import ROWS
 from coord.node.runtime import errors
@@ -21,11 +20,9 @@ class CompressionCheck:
     def __init__(self) -> None:
         self._budget = TurnBudget(MAX_BYTES_A_TURN)
 
-    def complete(self, kind: int, message: Any, level: int) -> None:
+    def complete(self, kind: int, message: Any) -> None:
         """Check the compressed values of a request and add their keys to it. Raises DecodeError or
         CallError."""
-        if level < VALUES_LEVEL:
-            raise errors.level_too_low("compression", level, VALUES_LEVEL)
         where = ROWS[kind].compressible
         size = plain_size(message, where)
         if self._budget.is_spent:

@@ -13,7 +13,7 @@ from coord.node.codec.row import PROTO_METHODS
 from coord.node.rpc.call import Method, Service
 from coord.node.rpc.defaults import with_defaults
 from coord.node.rpc.services.context import Backend
-from coord.node.rpc.services.old_readers import guarded
+from coord.node.rpc.services.pointer_guard import guarded
 
 
 class UnservedMethodError(Exception):

@@ -14,7 +14,7 @@ from typing import Final
 import structlog
 
 from coord.core.auth.queries import knows_secret
-from coord.core.base.levels import AUTH_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.base.request import Event
 from coord.core.state import State
 from coord.node.runtime.parts import Leadership, Part
@@ -60,7 +60,7 @@ class FirstToken(Part):
     def _look(self) -> None:
         """Begin to send the token if it is due."""
         leadership, state = self._leadership, self._state()
-        if leadership is None or leadership.leader_id is None or state.level < AUTH_LEVEL:
+        if leadership is None or leadership.leader_id is None or state.level < LOWEST_LEVEL:
             return
         if not self._is_known and self._work is None:
             self._work = asyncio.create_task(self._until_known(), name="first-token")

@@ -319,13 +319,13 @@ def no_authority(node_id: str) -> CallError:
 
 
 def large_value() -> CallError:
-    """Return the error for a client that cannot resolve the pointer in a response."""
+    """The error if a response has a pointer, and its request does not accept pointers."""
     return CallError(
         Code.FAILED_PRECONDITION,
         ServiceReason.LARGE_VALUE,
-        "the response has a value of more than 1 MiB, which this client cannot read: upgrade the "
-        "client, or over gRPC set accept_pointers and use Blobs/Read; `coord blob list --owned` "
-        "shows the value's name and task, and `coord blob get NAME --task ID` fetches it",
+        "the response has a value of more than 1 MiB, and the request does not accept pointers: "
+        "set accept_pointers and use Blobs/Read; `coord blob list --owned` shows the value's name "
+        "and task, and `coord blob get NAME --task ID` fetches it",
     )
 
 

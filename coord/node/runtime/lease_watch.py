@@ -14,7 +14,6 @@ from typing import Final, cast
 
 from coord.common.causes import REPORTED
 from coord.common.records import NamedTuple
-from coord.core.base.levels import REASONS_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
 from coord.core.state import State
@@ -161,6 +160,4 @@ def what_became_of(
     # A task that was suspended or returned may still have the error of an earlier attempt.
     is_earlier = not task.finished and task.last_attempt and task.last_attempt.returned is not None
     cause = REPORTED if is_earlier else error_cause(task)
-    if state.level < REASONS_LEVEL:  # the state has only the sentence, which the client then reads
-        cause = ""
     return Lost(task_id, fencing_token, int(task.state), error_text(task), cause)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final
 
-from coord.core.base.levels import SEALING_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.base.request import Event
 from coord.core.domains import cost_us
 from coord.core.journal.queries import journal_of
@@ -111,7 +111,7 @@ class Sealer(Part):
             self._wants_pass = False
             pass_s = self._after_ms / 1000 * _PASS_SHARE
             self._slice_entries, self._pause_s = _pace(unsealed_entries(journal_of(state)) / pass_s)
-        if state.level < SEALING_LEVEL or state.ctx.on_hold:
+        if state.level < LOWEST_LEVEL or state.ctx.on_hold:
             self._continue(0)
             return
         serials, after = self._find_idle(state, after)

@@ -295,7 +295,7 @@ async def test_a_deleted_value_is_an_error_for_readers_and_workers() -> None:
                 await handle.result()
 
 
-async def test_old_readers_get_an_error_and_old_workers_no_task(
+async def test_callers_without_pointers_get_an_error_or_no_task(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     flow = Agent(queue="q").workflow(name="flow")(lambda: make.node("a"))
@@ -321,7 +321,7 @@ async def test_old_readers_get_an_error_and_old_workers_no_task(
             (GET_WORKFLOW, {"id": "run"}),
             (NODE_RESULTS, {"id": "run", "node": "make"}),
         ):
-            with pytest.raises(FailedPreconditionError, match="upgrade the client"):
+            with pytest.raises(FailedPreconditionError, match="accept_pointers"):
                 await client._core.read(method, method.request(**fields), None)
 
 

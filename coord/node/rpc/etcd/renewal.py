@@ -7,7 +7,6 @@ from typing import Final
 
 from coord.core.auth.authorize import valid_grants
 from coord.core.auth.tokens import SLIDING_TTL_MS, is_sliding
-from coord.core.base.levels import RENEWAL_LEVEL
 from coord.node.rpc.call import Call, CallContext
 from coord.node.rpc.dispatcher import Dispatcher
 from coord.node.rpc.services.context import Backend
@@ -30,7 +29,7 @@ class LoginRenewal:
     def on_call(self, call: Call) -> None:
         """Renew the token of an authenticated call, if that is due."""
         state = self._backend.state
-        if not call.caller.user or call.forwarded or state.level < RENEWAL_LEVEL:
+        if not call.caller.user or call.forwarded:
             return
         grants = valid_grants(state, call.principal)
         token = None if grants is None else grants.token

@@ -10,7 +10,6 @@ from typing import Final
 
 from coord.core.backups.commands import TAKES_BACKUPS
 from coord.core.backups.state import backups_of
-from coord.core.base.levels import HISTORY_COPY_LEVEL
 from coord.core.base.table import ViewGivenUpError
 from coord.node.history.archive import ArchiveWriter
 from coord.node.rpc.call import Call, Method
@@ -60,8 +59,6 @@ async def backup_parts(
     activity, state, values = backend.backups, backend.state, backend.state_machine.values
     if activity.running >= MAX_RUNNING:
         raise errors.busy(_RETRY_MS, f"node {backend.node_id} is taking {MAX_RUNNING} backups")
-    if history and state.level < HISTORY_COPY_LEVEL:
-        raise errors.level_too_low("a backup of the run history", state.level, HISTORY_COPY_LEVEL)
     archive = ArchiveWriter(backend.history, state, values) if history else None
     saved: set[bytes] = set()
     manifest = pb.BackupManifest(

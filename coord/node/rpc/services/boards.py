@@ -11,7 +11,6 @@ from coord.common.pointers import CHUNK_BYTES
 from coord.core.attachments.queries import chunk_of
 from coord.core.base.access import Needs, Span, Spans, Thing
 from coord.core.base.bounds import validate_name
-from coord.core.base.levels import BOARDS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read
@@ -156,8 +155,6 @@ class BoardService:
         """Return the scope that a request names. Raises CallError if it has none, or if the
         request names a task that the caller does not hold."""
         state = self._backend.state
-        if state.level < BOARDS_LEVEL:
-            raise errors.level_too_low("a board", state.level, BOARDS_LEVEL)
         if request.task_id:
             lease, caller = (
                 (request.task_id, request.fencing_token),

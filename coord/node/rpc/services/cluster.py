@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -119,9 +118,6 @@ class ClusterService(Part):
         answer = pb.NodeStatusResponse.FromString(raw)
         if _is_of_another_epoch(answer, own):
             return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_EPOCH))
-        if self._backend.replicator.member_levels.get(member.node_id):
-            # Release 0.2.0 calls itself 0.1.0, which had no feature levels.
-            answer.member.version = re.sub(r"^0\.1\.0", "0.2.0", answer.member.version)
         return answer
 
     async def node_status(self, call: Call) -> bytes:

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 
 from coord.common.pointers import MARK
 from coord.common.records import dataclass
-from coord.core.base.levels import HIGHEST_LEVEL, NAMESPACES_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -165,7 +165,7 @@ class Backend:
             elif message.ByteSize() > SCANNED_BYTES:
                 check_bytes(kind, call.raw)
             if has_compressed(kind, message):
-                self._compression.complete(kind, message, self.state.level)
+                self._compression.complete(kind, message)
                 call.rewrite(message)
             if normalize is not None and normalize(message):
                 call.rewrite(message)
@@ -191,7 +191,7 @@ class Backend:
     ) -> asyncio.Future[Reply]:
         """Submit a decoded call to the log. The result of the future is the reply. Raises CallError
         if the caller may not do this; the same rules are asked again when it is applied."""
-        self._check_level(kind, call, command)
+        self._check_level(kind, command)
         if not self.is_repeat(request_id):
             self.authorize(call, command)
             members, is_etcd = self.leadership.members.values(), kind in ETCD_KINDS
@@ -246,13 +246,12 @@ class Backend:
                 self.rules.refused(call, error, access.subject(command) if access.subject else "")
                 raise error
 
-    def _check_level(self, kind: Kind, call: Call, command: Command) -> None:
-        """Refuse what the cluster does not know yet: it would be left out without a word."""
+    def _check_level(self, kind: Kind, command: Command) -> None:
+        """Raise CallError if a command, or an option that it sets, needs a higher feature level.
+        The state machine would silently ignore such an option."""
         level = self.state.level
         if level == HIGHEST_LEVEL:
             return
-        if call.namespace and level < NAMESPACES_LEVEL:
-            raise errors.level_too_low("a namespace", level, NAMESPACES_LEVEL)
         needed = KIND_LEVEL.get(kind, 0)
         if needed > level:
             raise errors.level_too_low(kind.name, level, needed)

@@ -98,7 +98,7 @@ class LockLeaving:
         header = {"session_id": session_id}
         request: Message
         command: CancelLockWait | LeaveLock
-        if kind == PLAIN:  # every feature level knows this command
+        if kind == PLAIN:
             number, command = LockKind.CANCEL_LOCK_WAIT, CancelLockWait(name, holder)
             request = pb.CancelWaitRequest(header=header, name=name, holder=holder)
         else:

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from functools import partial
 
 from coord.core.base.access import Thing
-from coord.core.base.levels import IDLE_QUEUES_LEVEL
 from coord.core.domains import DOMAINS
 from coord.core.explain.counts import object_counts
 from coord.core.idle_queues.state import retention_ms
@@ -90,14 +89,13 @@ class QuotaMethods:
         state = backend.state
         memory, disk = backend.quota.usage(state, backend.leadership.members.values())
         in_memory, on_disk = _used_by(state)
-        drops_queues = state.level >= IDLE_QUEUES_LEVEL
         return pb.QuotaResponse(
             bytes=memory.used_bytes,
             limit_bytes=memory.limit_bytes,
             alarm=memory.alarm or disk.alarm,
             automatic=memory.automatic,
             usage=[_message(memory, in_memory), _message(disk, on_disk)],
-            idle_queue_retention_ms=retention_ms(state.settings) if drops_queues else 0,
+            idle_queue_retention_ms=retention_ms(state.settings),
         )
 
 

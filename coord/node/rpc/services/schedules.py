@@ -10,7 +10,6 @@ from typing import Final
 
 from coord.common.cron import CronError, calendar_of, check_cron, normal_form
 from coord.core.base.access import Thing
-from coord.core.base.levels import DECLARATIONS_LEVEL
 from coord.core.base.paging import Step, page_limit
 from coord.core.domains import text_of
 from coord.core.schedules.commands import (
@@ -67,7 +66,7 @@ class ScheduleService:
                 check_cron(command.timing.cron, command.timing.time_zone, backend.clock.wall_ms())
             except CronError as error:
                 raise _invalid(error) from None
-        if backend.state.level >= DECLARATIONS_LEVEL and not backend.is_repeat(request_id):
+        if not backend.is_repeat(request_id):
             self._note_respelling(call, command)
         reply = accepted(await backend.submit(kind, call, command, request_id))
         return backend.respond(call, kind, command, reply)

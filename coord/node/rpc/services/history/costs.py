@@ -10,7 +10,6 @@ from typing import Final
 from coord.core.auth.grants import Grants
 from coord.core.base.access import ALL_NAMES, SOME_NAME, Span, Thing, Verb, only
 from coord.core.base.bounds import check_labels, validate_name
-from coord.core.base.levels import MODEL_CALLS_LEVEL
 from coord.core.base.names import end_of
 from coord.core.base.request import labels_of
 from coord.core.cluster.state import CALLS_SINCE
@@ -59,8 +58,6 @@ async def _get(backend: Backend, call: Call) -> bytes:
     request, history, namespace = call.parse(pb.GetCostRequest), backend.history, call.namespace
     _check(request)
     state = await backend.read(call, answer_bytes=_PAGE_BYTES)
-    if state.level < MODEL_CALLS_LEVEL:
-        raise errors.level_too_low("recording model calls", state.level, MODEL_CALLS_LEVEL)
     wanted = CostFilter(
         namespace,
         request.queue,

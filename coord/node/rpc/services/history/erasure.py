@@ -9,7 +9,6 @@ from typing import Final
 
 from coord.core.base.access import Thing
 from coord.core.base.bounds import check_labels, check_range, check_utf8_size
-from coord.core.base.levels import WIPE_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.erasure.commands import ADMINISTERS, MAX_KEYS, check_kind
 from coord.core.erasure.kinds import HISTORY, KEYS, KINDS, SHAPES, find_page, has_keys
@@ -59,8 +58,6 @@ class ErasureService:
         if request.cursor and after is None:
             raise errors.invalid("cursor must be that of the previous page", "cursor")
         state = await backend.read(call, answer_bytes=_PAGE_BYTES)
-        if state.level < WIPE_LEVEL:
-            raise errors.level_too_low("coord erase", state.level, WIPE_LEVEL)
         checked(check_kind(request.kind, state.level))
         tables = state.parts["erasure"]
         if request.kind == HISTORY:

@@ -10,7 +10,6 @@ from typing import Final
 from coord.core.auth.grants import Grants
 from coord.core.base.access import ALL_NAMES, SOME_NAME, Need, Needs, Span, Thing, Verb, only
 from coord.core.base.bounds import check_labels, check_utf8_size, validate_name
-from coord.core.base.levels import HISTORY_LEVEL
 from coord.core.base.names import end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Reason, Rejected
@@ -103,7 +102,7 @@ class HistoryService:
         """Return a page of the runs that match a filter."""
         request, history = call.parse(pb.ListRunsRequest), self._history
         wanted = _filter_in(request, call.namespace)
-        state = await self._read(call, MAX_WORKFLOW_BYTES)
+        state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         wanted = wanted._replace(since_ms=max(wanted.since_ms, history.since_ms))
         limit = min(
             page_limit(state.limits, request.limit),
@@ -147,7 +146,7 @@ class HistoryService:
             raise errors.invalid("attempts_only can be set only with task_id", "attempts_only")
         run_id = request.task_id or request.workflow_id
         checked(validate_name("task_id" if request.task_id else "workflow_id", run_id))
-        await self._read(call, MAX_WORKFLOW_BYTES)
+        await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         since_ms, serial = self._history.since_ms, min(serial_of(request.task_id), LAST)
         created = min(request.create_revision, LAST)
         found = await self._history.read(
@@ -180,7 +179,7 @@ class HistoryService:
     async def status(self, call: Call) -> bytes:
         """Return the settings, and the state of this node's history."""
         call.parse(pb.HistoryStatusRequest)
-        totals = cost_tables(await self._read(call))
+        totals = cost_tables(await self._backend.read(call))
         history, namespace = self._history, call.namespace
         await history.flush()
         settings, caller = history.tables.settings, self._backend.rules.caller(call)
@@ -197,12 +196,6 @@ class HistoryService:
             cost_labels=[label for label, _ in totals.tracked(namespace)],
         )
         return self._backend.show(response)
-
-    async def _read(self, call: Call, answer_bytes: int = 0) -> State:
-        state = await self._backend.read(call, answer_bytes=answer_bytes)
-        if state.level < HISTORY_LEVEL:
-            raise errors.level_too_low("the run history", state.level, HISTORY_LEVEL)
-        return state
 
     def _check_reader(self, call: Call, head: Head) -> None:
         thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)

@@ -14,7 +14,6 @@ from coord.core.base.bounds import (
     too_large,
     validate_name,
 )
-from coord.core.base.levels import BULK_LEVEL, PRIORITY_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import DEFAULT_LIST_ITEMS
 from coord.core.base.request import labels_of
@@ -72,10 +71,6 @@ class BulkService:
         request, backend = call.parse(pb.BulkFindRequest), self._backend
         search = _search_in(request, call.namespace)
         state = await backend.read(call, answer_bytes=_MAX_RESPONSE_BYTES)
-        if state.level < BULK_LEVEL:
-            raise errors.level_too_low("a bulk action", state.level, BULK_LEVEL)
-        if search.priority is not None and state.level < PRIORITY_LEVEL:
-            raise errors.level_too_low("a change of priority", state.level, PRIORITY_LEVEL)
         checked(check_range("revision", request.revision, 0, state.revision))
         queue = request.tasks.queue
         if queue and not request.after and (call.namespace, queue) not in state.queues:

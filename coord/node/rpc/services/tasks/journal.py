@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from coord.core.base.access import Thing
-from coord.core.base.levels import RIGHTS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
-from coord.core.journal.commands import ENDS, JournalWritten, WriteJournal, check_ender
+from coord.core.journal.commands import JournalWritten, WriteJournal
 from coord.core.journal.forking import check_fork
 from coord.core.journal.inputs import NO_SPACE
 from coord.core.journal.queries import entry_step, journal_of, read_journal
-from coord.core.tasks.records import serial_of
 from coord.node.codec.tasks.journal import JournalKind
 from coord.node.codec.tasks.journal_entries import entry_message
 from coord.node.rpc.call import Call, Method, read_method
@@ -51,8 +49,6 @@ class JournalService:
         backend = self._backend
         command, request_id = backend.decode(_KIND, call)
         assert isinstance(command, WriteJournal)
-        if backend.state.level < RIGHTS_LEVEL and not backend.is_repeat(request_id):
-            await self._refuse_foreign_effects(call, command)
         if any(item.input for item in command.items):
             self._drop_inputs_without_space(call, command)
         reply = accepted(await backend.submit(_KIND, call, command, request_id))
@@ -70,23 +66,6 @@ class JournalService:
             if item.input:
                 item.input = message.input = NO_SPACE
         call.rewrite(request)
-
-    async def _refuse_foreign_effects(self, call: Call, command: WriteJournal) -> None:
-        """Raise CallError if a request ends an effect of another user. Below `RIGHTS_LEVEL` the
-        state machine would accept it, so the whole request stays out of the log."""
-        backend = self._backend
-        ends = [(serial_of(item.task_id), item) for item in command.items if item.state in ENDS]
-        if not ends or not backend.rules.hold:
-            return
-        backend.authorize(call, command)
-        state = await backend.newest()  # a new leader may not have applied the claim yet
-        caller = backend.rules.caller(call)
-        for serial, item in ends:
-            task = state.tasks.get(serial)
-            if caller is not None and task is not None and task.queue[0] == call.namespace:
-                refused = check_ender(caller, state.task_tables, task, item)
-                if refused is not None:
-                    raise refusal(refused)
 
     async def read(self, call: Call) -> bytes:
         """Return a page of a journal, in order."""

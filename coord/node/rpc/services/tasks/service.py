@@ -10,7 +10,6 @@ from google.protobuf.message import Message
 
 from coord.core.base.access import Spans, Thing
 from coord.core.base.bounds import validate_name
-from coord.core.base.levels import LOST_LEASES_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import Step, page_limit
 from coord.core.base.replies import OUTDATED
@@ -90,7 +89,7 @@ class TaskService:
         return read_method(_PATH + name, handler, reads(Thing.QUEUE, queues), answer_bytes)
 
     async def submit(self, call: Call) -> bytes:
-        """Accept tasks, with options that all nodes of the cluster know."""
+        """Accept tasks."""
         backend, kind = self._backend, TaskKind.SUBMIT_TASKS
         command, request_id = backend.decode(kind, call)
         assert isinstance(command, SubmitTasks)
@@ -100,8 +99,6 @@ class TaskService:
                 f"max_lost_leases is {most}; allowed values are 0 to {LIMITS.max_attempts}",
                 "max_lost_leases",
             )
-        if most and backend.state.level < LOST_LEASES_LEVEL:
-            raise errors.level_too_low("max_lost_leases", backend.state.level, LOST_LEASES_LEVEL)
         for _ in range(_SUBMIT_TRIES):
             declared = backend.state.task_tables.declared
             if declared.affected and declared.affects(call.namespace, command.tasks):

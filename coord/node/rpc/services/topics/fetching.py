@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from coord.core.base.levels import TOPICS_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import RequestId
 from coord.core.cluster.hold import HoldEvent
@@ -21,18 +20,11 @@ from coord.core.topics.state import topic_tables
 from coord.node.codec.topics.commands import TopicKind
 from coord.node.rpc.call import Call
 from coord.node.rpc.services.context import Backend, accepted, checked
-from coord.node.runtime import errors
 from coord.node.runtime.watches import Watch, subject
 
 _KIND: Final = TopicKind.FETCH_MESSAGES
 _NOTHING: Final = Fetched(0, (), False, False, ())
 _NO_EVENT: Final = subject(TopicEvent.READY, "")  # such a watch still ends with the leadership
-
-
-def check_level(backend: Backend) -> None:
-    """Raise CallError if the cluster cannot have topics yet."""
-    if backend.state.level < TOPICS_LEVEL:
-        raise errors.level_too_low("a topic", backend.state.level, TOPICS_LEVEL)
 
 
 class _Line:
@@ -127,7 +119,6 @@ class Fetching:
         """Return how many messages are there for this call, or 0 if the wait has ended."""
         backend, loop = self._backend, asyncio.get_running_loop()
         await backend.newest()  # a new leader may not have applied everything yet
-        check_level(backend)
         if backend.is_repeat(request_id):
             return 0
         found = self._find(call, command)

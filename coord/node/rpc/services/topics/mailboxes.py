@@ -28,7 +28,6 @@ from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import reads
 from coord.node.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.node.rpc.services.context import Backend, checked
-from coord.node.rpc.services.topics.fetching import check_level
 from coord.node.runtime.watches import subject
 from coord.pb import mailbox_pb2 as pb
 
@@ -99,7 +98,6 @@ class MailboxService:
         replied = subject(MailboxEvent.REPLIED, str(request.request_id))
         with backend.parked(call), backend.watches.watch((replied,)) as watch:
             await backend.newest()
-            check_level(backend)
             while ended() is None and await watch.wait(until - loop.time()):
                 pass
         await call.room(size_of(reply() or b""))

@@ -22,7 +22,7 @@ from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import begins, named, reads
 from coord.node.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.node.rpc.services.context import Backend, checked
-from coord.node.rpc.services.topics.fetching import Fetching, check_level
+from coord.node.rpc.services.topics.fetching import Fetching
 from coord.node.runtime.watches import subject
 from coord.pb import topic_pb2 as pb
 
@@ -57,7 +57,6 @@ class TopicService:
         """Return a topic with all of its subscriptions."""
         backend, name = self._backend, _name(call, call.parse(pb.GetTopicRequest).topic)
         await backend.read(call)
-        check_level(backend)
         topic = checked(queries.find_topic(self._tables, name))
         info = topic_info(self._tables, topic, backend.clock.now_ms())
         return backend.show(pb.GetTopicResponse(topic=info))
@@ -92,7 +91,6 @@ class TopicService:
         checked(validate_start(request.offset, request.from_end))
         until, loop = backend.wait_until(call, request.wait_ms), asyncio.get_running_loop()
         await backend.newest()
-        check_level(backend)
         first = checked(queries.find_topic(self._tables, name, request.topic_id))
         topic_id = first.id
         offset = first.last_offset + 1 if request.from_end else request.offset
@@ -134,7 +132,6 @@ class TopicService:
         name, limit = _name(call, request.topic), _limit(request.limit)
         checked(validate_name("subscription", request.subscription))
         await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
-        check_level(backend)
 
         def build(read: Read) -> pb.ListDeadLettersResponse:
             tables, response, size = self._tables, pb.ListDeadLettersResponse(), 0

@@ -1,4 +1,7 @@
-"""Keeps pointers to large values from clients that would mistake them for the values."""
+"""Enforces the request field `accept_pointers`.
+
+A pointer stands in for a value of more than 1 MiB. A gRPC or HTTP caller that has not set the field
+would mistake it for the value, so its read fails with LARGE_VALUE instead."""
 
 from __future__ import annotations
 
