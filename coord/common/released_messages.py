@@ -18,6 +18,7 @@ CHANGED: Final = "the replay differs from the journal: "  # precedes each cause 
 FOREIGN: Final = "the journal cannot be read: "
 STAYS: Final = "it continues on its release: "
 UNUSABLE: Final = "its release cannot continue it: "
+CANNOT_START: Final = re.compile(r"its release \w+ cannot start: ")
 RESTARTED: Final = "the handler has restarted itself"
 HAS_WAITED: Final = "the handler has waited"
 LOST_LOCK: Final = "the run no longer holds lock"
@@ -67,6 +68,12 @@ SUPERSEDED: Final = "its agent has continued without it"
 STILL_RUNNING: Final = "still running: "  # begins a heartbeat's `stop_error` that is no error
 DELETED: Final = "deleted with its queue"  # in every error that refuses a task a lost result
 ITEM_DELETED: Final = f"its item was {DELETED}"
+ERROR_FORMS: Final = {
+    "ATTEMPT_TIMEOUT": re.compile(r"attempt (timed out after \d+ ms|time-out of \d+ ms is over)"),
+    "NO_PROGRESS": re.compile(r"no progress for \d+ ms"),
+    "TOTAL_TIMEOUT": re.compile(r"total (timeout of \d+ ms exceeded|time-out of \d+ ms is over)"),
+    "AGENT_CONTINUED": re.compile(f"{SUPERSEDED}(, so .*)?"),
+}
 
 
 def as_free_text(reason: str) -> str:

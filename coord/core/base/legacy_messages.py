@@ -7,18 +7,8 @@ some of these readers too, whose answers must therefore never change."""
 
 from __future__ import annotations
 
-import re
-from typing import Final
-
 from coord.common import released_messages as words
 from coord.common.causes import REPORTED, ReturnCause
-
-_ERRORS: Final = {
-    r"attempt (timed out after \d+ ms|time-out of \d+ ms is over)": "ATTEMPT_TIMEOUT",
-    r"no progress for \d+ ms": "NO_PROGRESS",
-    r"total (timeout of \d+ ms exceeded|time-out of \d+ ms is over)": "TOTAL_TIMEOUT",
-    f"{words.SUPERSEDED}(, so .*)?": "AGENT_CONTINUED",
-}
 
 
 def return_cause(reason: str) -> ReturnCause:
@@ -31,7 +21,7 @@ def return_cause(reason: str) -> ReturnCause:
         return ReturnCause.STAYS_ON_RELEASE
     if reason.startswith(words.UNUSABLE):
         return ReturnCause.RELEASE_UNUSABLE
-    if re.match(r"its release \w+ cannot start: ", reason):
+    if words.CANNOT_START.match(reason):
         return ReturnCause.RELEASE_CANNOT_START
     return ReturnCause.RESTARTED if reason == words.RESTARTED else ReturnCause.OTHER
 
@@ -56,7 +46,8 @@ def split_advice(reason: str) -> tuple[str, str]:
 def error_cause(error: str) -> str:
     """Return the cause of a task's last error if it is a timeout or AGENT_CONTINUED, and otherwise
     REPORTED."""
-    return next((cause for form, cause in _ERRORS.items() if re.fullmatch(form, error)), REPORTED)
+    found = (cause for cause, form in words.ERROR_FORMS.items() if form.fullmatch(error))
+    return next(found, REPORTED)
 
 
 def retiring_version(pause: str) -> str | None:
