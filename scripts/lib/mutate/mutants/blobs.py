@@ -61,10 +61,10 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_VALUES}::test_steps_effects_and_children_replay_after_a_crash_and_in_a_fork",
     ),
     mutant(
-        "old-reader-gets-a-pointer",
-        "coord/node/rpc/services/old_readers.py",
+        "unasked-pointer-is-returned",
+        "coord/node/rpc/services/pointer_guard.py",
         "raise errors.large_value()",
         "pass",
-        f"{_VALUES}::test_old_readers_get_an_error_and_old_workers_no_task",
+        f"{_VALUES}::test_callers_without_pointers_get_an_error_or_no_task",
     ),
 )
