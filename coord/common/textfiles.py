@@ -9,12 +9,13 @@ from __future__ import annotations
 import codecs
 import errno
 import io
+import json
 import os
 import re
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
-from typing import IO, Any, Final
+from typing import IO, Any, Final, cast
 
 Source = str | os.PathLike[str] | IO[bytes]
 """A path, or an open binary file, which is left open."""
@@ -22,16 +23,8 @@ Source = str | os.PathLike[str] | IO[bytes]
 MAX_BYTES: Final = 8 * 1024 * 1024
 """The default limit of a file, and of one line in a file that is read line by line."""
 
-_CHUNK_BYTES: Final = 64 * 1024
 _STANDARD_INPUT: Final = "standard input"
 _BOM: Final = "\ufeff"
-# A BOM, or else the zero bytes of a first character in ASCII. UTF-32 starts like UTF-16.
-_WIDE_ENCODINGS: Final = (
-    ("utf-32-le", re.compile(rb"\xff\xfe\0\0|[^\0]\0\0\0")),
-    ("utf-32-be", re.compile(rb"\0\0\xfe\xff|\0\0\0[^\0]")),
-    ("utf-16-le", re.compile(rb"\xff\xfe|[^\0]\0")),
-    ("utf-16-be", re.compile(rb"\xfe\xff|\0[^\0]")),
-)
 _SIGNATURE_BYTES: Final = 4
 _UNDECODABLE: Final = re.compile("[\ud800-\udfff]")
 # tomllib takes quadratic time and memory for the parts of a dotted key.
@@ -84,8 +77,7 @@ def read_ends(source: Source, size: int) -> str:
         start, end = file.read(size), b""
         while chunk := file.read(size):
             end = end[-size:] + chunk  # drops only whole chunks, so wide characters stay aligned
-    text = (start + end).decode(encoding_of(start), "replace")
-    return trimmed(_with_line_feeds(text.lstrip(_BOM)))
+    return trimmed(_text_of(start + end, "replace"))
 
 
 def read_pem(source: Source) -> bytes:
@@ -93,28 +85,31 @@ def read_pem(source: Source) -> bytes:
 
     Tools put comments in any encoding around the PEM blocks, and concatenated files have a BOM
     each. Neither is an error."""
-    data = read_bytes(source)
-    text = data.decode(encoding_of(data), "replace").replace(_BOM, "")
-    return trimmed(_with_line_feeds(text)).encode("ascii", "replace")
+    text = _text_of(read_bytes(source), "replace").replace(_BOM, "")
+    return trimmed(text).encode("ascii", "replace")
 
 
 def read_lines(source: Source, limit: int = MAX_BYTES) -> Iterator[tuple[int, str]]:
     """Yield the number and the text of each line, without its line ending. `limit` applies to one
     line. Raises OSError."""
-    name, splitter, number = _name_of(source), LineSplitter(), 0
+    name = _name_of(source)
     with _opened(source) as file:
-        read = getattr(file, "read1", file.read)  # does not wait for a pipe to fill the chunk
-        while True:
-            chunk = read(_CHUNK_BYTES)
-            for line in splitter.feed(chunk):
-                number += 1
-                if cause := splitter.problem_in(line):
+        buffered: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("Any", file))
+        start = buffered.peek(_SIGNATURE_BYTES)
+        encoding = encoding_of(start)
+        text = io.TextIOWrapper(buffered, encoding, _marking(encoding))
+        number = 0
+        try:
+            while start and (ended := text.readline(limit + 1)):  # a terminal signals its end once
+                number, line = number + 1, ended.removesuffix("\n")
+                if len(line) > limit:
+                    raise TooLargeError(name, f"it is longer than {_size(limit)}", number)
+                if cause := _problem_in(line, encoding):
                     raise TextFileError(name, cause, number)
-                yield number, line
-            if splitter.pending > limit:
-                raise TooLargeError(name, f"it is longer than {_size(limit)}", number + 1)
-            if not chunk:
-                return
+                yield number, line.lstrip(_BOM)  # concatenated files have a BOM each
+        finally:
+            if not file.closed and text.detach() is not file:  # or the wrappers would close it
+                buffered.detach()
 
 
 def open_descriptor(path: str) -> int:
@@ -131,22 +126,25 @@ def open_binary(source: Source) -> AbstractContextManager[IO[bytes]]:
 
 
 def encoding_of(data: bytes) -> str:
-    """Return the encoding that the first bytes of a text indicate."""
-    return next((name for name, start in _WIDE_ENCODINGS if start.match(data)), "utf-8")
+    """Return the encoding that the first bytes of a text indicate. Its codec keeps a BOM."""
+    encoding = json.detect_encoding(data)
+    if encoding in {"utf-16", "utf-32"}:
+        return f"{encoding}-le" if data.startswith(codecs.BOM_LE) else f"{encoding}-be"
+    return encoding.removesuffix("-sig")
 
 
 def decode(data: bytes, name: str) -> str:
     """Return text without a BOM and with line feeds as line endings. Raises TextFileError."""
     encoding = encoding_of(data)
     try:
-        text = data.decode(encoding)
+        text = _text_of(data)
     except UnicodeDecodeError as error:
-        before = _with_line_feeds(data[: error.start].decode(encoding).lstrip(_BOM))
+        before = _text_of(data[: error.start])
         line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
         raise TextFileError(name, _not_text(encoding, data[error.start]), line, column) from None
     if encoding != "utf-8" and "\0" in text:
         raise TextFileError(name, "it is binary data, not text")
-    return _with_line_feeds(text.lstrip(_BOM))
+    return text
 
 
 def trimmed(text: str) -> str:
@@ -188,8 +186,7 @@ class LineSplitter:
             if len(chunk) < _SIGNATURE_BYTES and not is_last and not is_short_line:
                 return []
             self._encoding = encoding_of(chunk)
-            errors = "surrogateescape" if self._encoding == "utf-8" else _MARK_ERRORS
-            decoder = codecs.getincrementaldecoder(self._encoding)(errors)
+            decoder = codecs.getincrementaldecoder(self._encoding)(_marking(self._encoding))
             self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
         *lines, rest = self._decoder.decode(chunk, is_last).split("\n")
         if lines:
@@ -203,8 +200,22 @@ class LineSplitter:
 
     def problem_in(self, line: str) -> str:
         """Return why a line could not be decoded, or "" if it could."""
-        found = None if line.isascii() else _UNDECODABLE.search(line)
-        return _not_text(self._encoding, ord(found[0]) & 0xFF) if found else ""
+        return _problem_in(line, self._encoding)
+
+
+def _text_of(data: bytes, errors: str = "strict") -> str:
+    return io.TextIOWrapper(io.BytesIO(data), encoding_of(data), errors).read().lstrip(_BOM)
+
+
+def _problem_in(line: str, encoding: str) -> str:
+    found = None if line.isascii() else _UNDECODABLE.search(line)
+    return _not_text(encoding, ord(found[0]) & 0xFF) if found else ""
+
+
+def _marking(encoding: str) -> str:
+    """Return the error handler that turns undecodable bytes into lone surrogates. A strict one
+    would fail a whole chunk, including the lines before the damage."""
+    return "surrogateescape" if encoding == "utf-8" else _MARK_ERRORS
 
 
 def _mark_error(error: UnicodeError) -> tuple[str, int]:
@@ -224,11 +235,6 @@ def _not_text(encoding: str, byte: int) -> str:
         f"byte 0x{byte:02X} is not UTF-8; the file is probably in a legacy encoding such as"
         " Windows-1252, so save it as UTF-8"
     )
-
-
-def _with_line_feeds(text: str) -> str:
-    """Convert CRLF, and CR if the text has no other line endings."""
-    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
 def _opened(source: Source) -> AbstractContextManager[IO[bytes]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -71,10 +72,35 @@ def test_lines_do_not_depend_on_where_chunks_end(save: Save, size: int) -> None:
     assert not "".join(lines[3:]).strip()
 
 
+def test_line_endings_may_be_mixed(file: Callable[..., Path]) -> None:
+    path = file(b"a\r\nb\rc\nd")
+    assert textfiles.read_text(path) == "a\nb\nc\nd"
+    assert list(textfiles.read_lines(path)) == [(1, "a"), (2, "b"), (3, "c"), (4, "d")]
+
+
+def test_a_line_may_reach_the_limit_and_the_stream_stays_open() -> None:
+    stream = io.BytesIO(b"abc\r\nabcd\n")
+    lines = textfiles.read_lines(stream, 3)
+    assert next(lines) == (1, "abc")
+    with pytest.raises(TooLargeError, match="line 2"):
+        next(lines)
+    assert not stream.closed
+
+
+@pytest.mark.parametrize(("typed", "line"), [(b"y\n", (1, "y")), (b"\n", (1, "")), (b"\x04", None)])
+def test_a_short_answer_at_a_terminal_is_enough(typed: bytes, line: object) -> None:
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stream:
+        keys.write(typed)
+        assert next(textfiles.read_lines(stream), None) == line
+        assert not stream.closed
+
+
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
         (b"a\r\nCaf\xe9\r\n", "line 2: byte 0xE9 is not UTF-8.*Windows-1252"),
+        (b"\xef\xbb\xbfa\n\xe9\n", "line 2: byte 0xE9 is not UTF-8"),
         ("a\nb".encode("utf-16")[:-1], "line 2: it starts as UTF-16 but is damaged"),
     ],
 )
