@@ -24,6 +24,7 @@ DISTRIBUTIONS = {
     "jwt": "pyjwt",
     "re2": "google-re2",
     "ruamel": "ruamel.yaml",
+    "yaml": "pyyaml",
 }
 # Optional distributions, and the only modules or packages that may import them.
 OPTIONAL = {

@@ -1,4 +1,4 @@
-"""The scan that rejects files with too many values or nodes without parsing them."""
+"""The count that rejects files with too many values or nodes without parsing them."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ NODE = {"queue": "a-long-enough-name-of-a-queue"}
     [
         ("x: [" + "1," * 20_000 + "]", "values"),
         ("---\n# a comment\nx:\n" + "- a: 'b'\n" * 10_000, "values"),
+        ("? y\n: !!str a\nx: [" + "1," * 20_000 + "]", "values"),
         (json.dumps({"x": [[]] * 20_000}), "values"),
         ("name: w\nnodes:\n" + "".join(f"  {name}: {NODE}\n" for name in NODES), "limit of 1000"),
         (json.dumps({"nodes": dict.fromkeys(NODES, NODE)}, indent=1), "limit of 1000"),
     ],
-    ids=["flow", "block", "json", "nodes", "json-nodes"],
+    ids=["flow", "block", "tag", "json", "nodes", "json-nodes"],
 )
 def test_too_much_is_rejected_without_parsing(text: str, said: str) -> None:
     with (
@@ -53,8 +54,24 @@ def test_too_much_is_rejected_without_parsing(text: str, said: str) -> None:
         "!!str |\n      - a\n      - b\n      - c",
     ],
 )
-def test_text_is_not_counted_as_values_or_nodes(value: str) -> None:
+def test_the_counts_are_those_of_the_parser(value: str, monkeypatch: pytest.MonkeyPatch) -> None:
     text = f"name: w\nnodes:\n  a:\n    args: {value}\n  b: {{args: {{nodes: {{c: 1}}}}}}\n"
-    found = [is_node for _, is_node in counting.scan(text)]
-    assert 3 <= found.count(False) < built(yaml_events(text)).values
-    assert 1 <= found.count(True) <= 2
+    monkeypatch.setattr(counting, "_MIN_CHARS", 0)
+    monkeypatch.setattr(counting, "MAX_NODES", 2)
+    monkeypatch.setattr(counting, "MAX_VALUES", built(yaml_events(text)).values)
+    counting.check_counts(text)
+    for limit in ("MAX_NODES", "MAX_VALUES"):
+        with (
+            mock.patch.object(counting, limit, getattr(counting, limit) - 1),
+            pytest.raises(DefinitionError),
+        ):
+            counting.check_counts(text)
+
+
+@pytest.mark.parametrize("start", ["a: b: c", "a: !%C0%80 b", 'a: "\\UFFFFFFFF"', "a: 1\n---"])
+def test_other_mistakes_are_left_to_the_parser(start: str) -> None:
+    with (
+        mock.patch.object(counting, "MAX_VALUES", 5_000),
+        pytest.raises(DefinitionError, match=r"invalid YAML|only one definition"),
+    ):
+        files.read_text(f"{start}\nx: [{'1,' * 20_000}]")
