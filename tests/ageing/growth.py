@@ -27,7 +27,6 @@ BOUNDED_IN_PROCESSES = BOUNDED | {
     r"Locations\._buckets": "65,536 buckets",
     r"ValueCache\._values": "`cache_bytes` of the value store",
     r"marks\.Marks\._first": "the values that were written since the last snapshot",
-    r"Renderer\.": "the series of two scrapes, which are counted by themselves",
     r"urllib\.parse\.SplitResult": "128, in the cache of `urlsplit`",
     r"Meter\._parents": "the processes of the machine",
 }

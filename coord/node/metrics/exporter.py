@@ -21,7 +21,7 @@ from coord.node.metrics.named import GROUPS
 from coord.node.metrics.node import NODE
 from coord.node.metrics.pacing import Pacer
 from coord.node.metrics.requests import REQUESTS
-from coord.node.metrics.text import Renderer, text_of
+from coord.node.metrics.text import render, text_of
 from coord.replication.port import ReplicaStatus, Role
 
 UNNAMED: Final = Column(
@@ -43,7 +43,6 @@ class Exporter:
     def __init__(self, node: Node, naming: Naming) -> None:
         self._node = node
         self._readers = [GroupReader(group, naming) for group in GROUPS]
-        self._renderer = Renderer()
         self._process = ProcessCollector(registry=None)
         self._wanted = asyncio.Event()
         self._next: asyncio.Future[bytes | Exception] = asyncio.get_running_loop().create_future()
@@ -91,14 +90,13 @@ class Exporter:
 
     async def _collect(self, pacer: Pacer) -> bytes:
         node = self._node
-        self._renderer.begin_scrape()
         node.status = node.backend.replicator.status()
         is_leader = node.status.role is Role.LEADER and not node.status.catching_up
         if is_leader:
             await node.token_expiry.refresh(lambda: node.state, node.status.term, pacer)
         parts: list[bytes] = []
         for family in (*NODE, *REQUESTS, *(CLUSTER if is_leader else ())):
-            parts += await self._renderer.render(family, family.samples(node), pacer)
+            parts += await render(family, family.samples(node), pacer)
         if is_leader:
             parts += await self._collect_groups(pacer)
         # This lists the open files, of which a node may have tens of thousands.
@@ -115,9 +113,9 @@ class Exporter:
             for column in reader.group.columns:
                 cells = slice(start, start := start + column.width)
                 samples = (one for at, row in labelled for one in column.samples(at, row[cells]))
-                parts += await self._renderer.render(column, samples, pacer)
+                parts += await render(column, samples, pacer)
             if (age_s := reader.unnamed_age_s) is not None:
                 counts.append(Sample(UNNAMED.name, {"kind": label}, reader.unnamed))
                 ages.append(Sample(UNNAMED_AGE.name, {"kind": label}, age_s))
-        parts += await self._renderer.render(UNNAMED, iter(counts), pacer)
-        return parts + await self._renderer.render(UNNAMED_AGE, iter(ages), pacer)
+        parts += await render(UNNAMED, counts, pacer)
+        return parts + await render(UNNAMED_AGE, ages, pacer)
