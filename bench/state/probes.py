@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from coord.common.atomic_files import replacing
+
 T = TypeVar("T")
 
 # On both signals, the probe writes what it has measured so far to REPORT, beside the configuration.
@@ -30,9 +32,8 @@ def probed_command(config: Path, checkout: Path | None = None) -> list[str]:
 
 def write_report(report: Path, figures: Mapping[str, Any]) -> None:
     """Write the answer for `ask_probe`, which sees all of it or nothing."""
-    beside = report.with_suffix(".new")
-    beside.write_text(json.dumps(figures), encoding="utf-8")
-    os.replace(beside, report)
+    with replacing(report) as file:
+        file.write(json.dumps(figures).encode())
 
 
 def ask_probe(pid: int, folder: Path, what: signal.Signals) -> dict[str, Any]:

@@ -13,6 +13,8 @@ import os
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from coord.common.atomic_files import replacing
+
 FAULTS, SEEN, NOTES = "faults.json", "faults.seen", "faults.notes"
 NORMAL_PERMILLE = 1_000
 
@@ -85,6 +87,5 @@ def read_notes(folder: Path) -> list[str]:
 
 
 def _replace(path: Path, text: str) -> None:
-    temporary = path.with_suffix(path.suffix + ".tmp")
-    temporary.write_text(text, encoding="utf-8")
-    temporary.replace(path)
+    with replacing(path) as file:
+        file.write(text.encode())

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from coord.common.atomic_files import replacing
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.ports import HOST, preferred_or_free
 from coord.localcluster.processes import ProcessRecord
@@ -140,9 +141,8 @@ def save(path: Path, state: ClusterState) -> None:
             for node_id, record in state.processes.items()
         },
     }
-    temporary = path.with_suffix(".tmp")
-    temporary.write_text(json.dumps(raw, indent=2) + "\n", encoding="utf-8")
-    temporary.replace(path)
+    with replacing(path) as file:
+        file.write(f"{json.dumps(raw, indent=2)}\n".encode())
 
 
 @contextmanager

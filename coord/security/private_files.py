@@ -7,6 +7,8 @@ import stat
 from pathlib import Path
 from typing import Final
 
+from coord.common.atomic_files import replacing
+
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o644
 
@@ -32,15 +34,5 @@ def exposure_advice(path: str | os.PathLike[str]) -> str:
 def replace_file(path: Path, content: bytes, mode: int = PRIVATE) -> None:
     """Write a file as a whole, so that a reader finds the old content or the new one. It has `mode`
     from the beginning."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    temporary.unlink(missing_ok=True)
-    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    try:
-        with open(handle, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(handle)
-        temporary.replace(path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
+    with replacing(path, mode=mode, sync=True) as file:
+        file.write(content)

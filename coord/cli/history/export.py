@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import io
 import json
-import os
-import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
@@ -35,8 +34,10 @@ from coord.cli.remote import Remote
 from coord.client import Client, HistoryGap, NotFoundError, RunDetails
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.turns import earlier_turns, restarts_in
+from coord.common.atomic_files import replacing
 from coord.common.terminal.options import whole
 from coord.common.terminal.stdout import data_output
+from coord.security.private_files import PRIVATE
 
 
 class Form(StrEnum):
@@ -183,22 +184,11 @@ def _destination(path: Path | None) -> Iterator[IO[str]]:
         yield data_output()
         return
     try:
-        is_special = path.exists() and not path.is_file()  # such as a pipe
-        with path.open("w") if is_special else _replacing(Path(os.path.realpath(path))) as file:
-            yield file
+        with replacing(path, mode=PRIVATE, follow=True) as file:
+            text = io.TextIOWrapper(file, "utf-8", write_through=True)
+            yield text
+            text.detach()
     except OSError as error:
         if not error.strerror:  # a client's timeout
             raise
         raise CommandError(f"cannot write {path}: {error.strerror}", REFUSED) from None
-
-
-@contextmanager
-def _replacing(path: Path) -> Iterator[IO[str]]:
-    """Yield a private file that replaces `path` only if the block succeeds."""
-    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=".export-")
-    try:
-        with os.fdopen(descriptor, "w") as file:
-            yield file
-        Path(name).replace(path)
-    finally:
-        Path(name).unlink(missing_ok=True)

@@ -7,13 +7,13 @@ import contextlib
 import io
 import os
 import stat
-import uuid
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import IO, Any, TypeAlias, TypeVar
 
 from coord.common import clock, textfiles
+from coord.common.atomic_files import replacing
 from coord.common.pointers import CHUNK_BYTES
 
 BlobSource: TypeAlias = (
@@ -99,42 +99,12 @@ async def write_to(target: BlobTarget, chunks: AsyncIterable[bytes]) -> int:
     """Write chunks to a file, and return their size. A path gets all of them or stays as it was."""
     if not isinstance(target, str | os.PathLike):
         return await _write_all(target, chunks)
-    path, is_special = await off_loop(partial(_resolved, Path(target)))
-    partial_path = path if is_special else path.with_name(f".{uuid.uuid4().hex}.partial")
-    try:
-        file = await off_loop(lambda: partial_path.open("wb"))
-    except OSError as error:
-        error.filename = os.fspath(target)
-        raise
-    try:
-        with file:
-            size = await _write_all(file, chunks)
-            if not is_special:  # or a power cut could leave an empty file in place of the old one
-                await off_loop(partial(_sync, file))
-        if not is_special:
-            await off_loop(partial(_replace, partial_path, path))
-    except BaseException:
-        if not is_special:
-            partial_path.unlink(missing_ok=True)
-        raise
+    with contextlib.ExitStack() as stack:
+        new = replacing(target, sync=True, follow=True)
+        file = await off_loop(lambda: stack.enter_context(new))
+        size = await _write_all(file, chunks)
+        await off_loop(stack.pop_all().close)
     return size
-
-
-def _resolved(path: Path) -> tuple[Path, bool]:
-    """Return where to write, and whether that is a device or a pipe, which cannot be replaced."""
-    is_special = path.exists() and not path.is_file()
-    return path if is_special else path.resolve(), is_special
-
-
-def _sync(file: IO[bytes]) -> None:
-    file.flush()
-    os.fsync(file.fileno())
-
-
-def _replace(new: Path, path: Path) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        new.chmod(stat.S_IMODE(path.stat().st_mode))
-    new.replace(path)
 
 
 async def _write_all(file: IO[bytes], chunks: AsyncIterable[bytes]) -> int:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import platform
 from collections import defaultdict
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from agentnode import Agent, Node, Result, Results, minutes
+from coord.common.atomic_files import replacing
 from coord.demo.stdlib_report.analysis import Figures, analyse_source
 from coord.demo.stdlib_report.corpus import Module, library_folder, list_modules
 from coord.demo.stdlib_report.reduction import Summary, reduce_package, render_report
@@ -56,11 +55,10 @@ def reduce(package: Package) -> Summary:
 @agent.task()
 def report(packages: Results[Summary], path: str) -> dict[str, Any]:
     """Write the report atomically, so that a retry is harmless."""
-    text = render_report(packages, platform.python_version())
-    temporary = Path(path).with_name(f".{Path(path).name}.{os.getpid()}")
-    temporary.write_text(text, encoding="utf-8")
-    temporary.replace(path)
-    return {"path": path, "bytes": len(text.encode())}
+    data = render_report(packages, platform.python_version()).encode()
+    with replacing(path) as file:
+        file.write(data)
+    return {"path": path, "bytes": len(data)}
 
 
 @agent.workflow(deadline=minutes(10))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import tempfile
 from pathlib import Path
 from typing import Annotated
 
@@ -14,8 +13,10 @@ from coord.cli.output import note, raw
 from coord.cli.remote import Remote
 from coord.client.files.commits import is_commit
 from coord.common.advice import cited
+from coord.common.atomic_files import replacing
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, os_reason
+from coord.security.private_files import PRIVATE
 
 
 async def export(
@@ -64,13 +65,5 @@ async def export(
 
 
 def _write(path: Path, data: bytes) -> None:
-    """Replace a file only by a whole export. A device or pipe is written in place."""
-    if path.exists() and not path.is_file():
-        path.write_bytes(data)
-        return
-    path = path.resolve()
-    with tempfile.TemporaryDirectory(prefix=".export-", dir=path.parent) as folder:
-        draft = Path(folder, "run")
-        draft.touch(0o600)
-        draft.write_bytes(data)
-        draft.replace(path)
+    with replacing(path, mode=PRIVATE, follow=True) as file:
+        file.write(data)
