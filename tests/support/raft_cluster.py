@@ -19,7 +19,11 @@ Link = tuple[str, str]
 
 class RaftCluster:
     """`lines`: what happened since it was last asked for. `blocked`: links that swallow what they
-    get, which nobody notices; `cut`: links that do not exist."""
+    get, which nobody notices; `cut`: links that do not exist.
+
+    No rule of Raft depends on `vitals`, so they are dropped unless a subclass carries them."""
+
+    carries_vitals = False
 
     def __init__(self, ids: Collection[str], settings: ReplicaSettings) -> None:
         self.settings = settings
@@ -63,6 +67,8 @@ class RaftCluster:
         link = (sender, peer)
         if link not in self.in_flight:
             return False
+        if message["type"] == "vitals" and not self.carries_vitals:
+            return True
         arrow = "-x" if link in self.blocked else "->"
         self.note(f"{sender} {arrow} {peer} {message_text(message)}")
         if link not in self.blocked:

@@ -43,8 +43,7 @@ class World(ReplicaWorld):
             "founders": [],
             "admits": False,
         }
-        told = {name: value for name, value in (values | fields).items() if value is not None}
-        self.deliver(peer, "introduction", term, **told)
+        self.deliver(peer, "introduction", term, **values | fields)
 
     def copy(self, peer: str, term: int, *terms: int, prev: tuple[int, int], commit: int) -> None:
         """An append of entries of these terms."""
@@ -76,7 +75,7 @@ def test_a_new_node_says_nothing_and_never_stands() -> None:
     assert not world.asked_for_vote("n3", 4)
     for _ in range(50):
         world.tick(0.2)
-    assert {m["type"] for _, m in world.outbox} == {"introduce"}
+    assert {m["type"] for _, m in world.outbox} == {"introduce", "vitals"}
     assert (world.replica.engine.term, world.replica.role) == (0, Role.LEARNER)
     assert "n2, n3" in world.replica.own_join.waits_for
 
@@ -175,7 +174,7 @@ def test_restarted_while_it_follows_it_needs_only_the_founders() -> None:
     assert world.operations[-1] == StoreJoinState(JoinState(1, Standing.VOTES, FOUNDERS))
 
 
-def test_a_node_that_an_older_release_rebuilt_learns_the_founders() -> None:
+def test_a_voter_whose_stored_vote_names_no_founders_learns_them() -> None:
     longer = members_of("n1", "n2", "n3", "n4", "n5")
     world = ReplicaWorld(members=longer, join_state=JoinState(9, Standing.VOTES))
     assert {m["nonce"] for _, m in world.take("introduce")} == {NOT_JOINING}
@@ -183,14 +182,6 @@ def test_a_node_that_an_older_release_rebuilt_learns_the_founders() -> None:
     World.answer(world, "n2", 1, founders=[list(f) for f in FOUNDERS])
     assert world.replica.electorate.membership.members == MEMBERS
     assert world.operations[-1] == StoreJoinState(JoinState(9, Standing.VOTES, FOUNDERS))
-
-
-def test_under_a_leader_of_an_older_release_all_answers_admit_it() -> None:
-    world = World()
-    world.answer("n2", 6, admits=None)
-    assert not world.replica.own_join.follows
-    world.answer("n3", 5)
-    assert (world.replica.own_join.follows, world.replica.engine.term) == (True, 6)
 
 
 @pytest.mark.parametrize("address", ["n2:1", ""])

@@ -76,6 +76,8 @@ def test_every_missing_field_is_refused(kind: str) -> None:
         "reply": False,
         "reached": ["n1"],
         "blocked": [],
+        "callers": [],
+        "admits": False,
     }
     flags = {"success", "reset", "forced", "granted", "done", "virgin", "votes", "committed"}
     message: dict[str, Any] = {"type": kind, "term": 1, "boot": 1, "number": 1}

@@ -5,42 +5,30 @@ from dataclasses import replace
 
 import pytest
 
-from coord.core.base.levels import VITALS_LEVEL
 from coord.node.probes import why_not_ready
 from coord.replication.host.status import status_of
 from coord.replication.port import AddLearner, Promote, Role
-from coord.replication.raft.first_contact import UNREPORTED_WAIT_S
 from coord.replication.settings import ReplicaSettings
 from tests.support.raft_cluster import RaftCluster
 from tests.support.replication import members_of
 
-RELEASES = ["current", "0.8.0", "0.7.0"]
-NOTICES_S = {"current": 2, "0.8.0": 10, "0.7.0": UNREPORTED_WAIT_S + 2}  # that a voter is down
+NOTICES_S = 2  # that a voter is down
 
 
 class Cluster(RaftCluster):
-    """n1 leads at first. Nodes run `release` until they are restarted. `closed` has the nodes whose
-    client ports cannot be reached."""
+    """n1 leads at first."""
 
-    def __init__(self, size=3, release="current"):
-        self.releases = {f"n{n + 1}": release for n in range(size)}
-        self.closed = set()
-        super().__init__(list(self.releases), ReplicaSettings())
+    carries_vitals = True
+
+    def __init__(self, size=3):
+        super().__init__([f"n{n + 1}" for n in range(size)], ReplicaSettings())
         self.found()
         self.run(2)
         assert self.leader == "n1"
 
-    def carry(self, sender, peer, message):
-        if self.releases[sender] == "0.8.0":
-            message.pop("callers", None)
-        return super().carry(sender, peer, message)
-
     def _open(self, a, b):
         replica = self.nodes[a].up()
         replica.vitals.callers = lambda: [caller for caller, to in self.in_flight if to == a]
-        for one, other in (a, b), (b, a):
-            is_old = "0.7.0" in (self.releases[a], self.releases[b])
-            self.nodes[one].up().context.levels.heard(other, VITALS_LEVEL - is_old)
         super()._open(a, b)
 
     @property
@@ -60,7 +48,6 @@ class Cluster(RaftCluster):
         self.stop(*names)
         self.cut = set(cut)
         for name in names:
-            self.releases[name] = "current"
             self.nodes[name].start()
         self.connect()
 
@@ -70,7 +57,7 @@ class Cluster(RaftCluster):
                 node.time_ms += 100
                 node.do(node.up().tick)
                 for peer in node.up().context.connected if node.time_ms % 1000 == 0 else ():
-                    node.up().vitals.probed(peer, reached=peer not in self.closed)
+                    node.up().vitals.probed(peer, reached=True)
             self.stabilize(self.running)
         self.take()
 
@@ -81,7 +68,6 @@ class Cluster(RaftCluster):
         return why_not_ready(status, replica.age_ms(), 600)
 
 
-@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize(
     ("cut", "missing"),
     [
@@ -90,8 +76,8 @@ class Cluster(RaftCluster):
         ([("n2", "n3"), ("n3", "n2")], "connections to and from n2"),
     ],
 )
-def test_a_restarted_node_is_ready_once_it_can_hold_an_election(release, cut, missing):
-    cluster = Cluster(release=release)
+def test_a_restarted_node_is_ready_once_it_can_hold_an_election(cut, missing):
+    cluster = Cluster()
     cluster.restart("n3", cut=cut)
     cluster.run(31)
     assert [cluster.readiness(name) for name in cluster.nodes] == ["", "", f"waiting for {missing}"]
@@ -112,32 +98,21 @@ def test_a_link_that_fails_later_changes_nothing_even_if_no_probe_came_before():
     assert cluster.readiness("n3") == ""
 
 
-@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("stops", ["before", "during the wait"])
-def test_a_voter_that_is_down_is_not_awaited(release, stops):
-    cluster = Cluster(5, release)
+def test_a_voter_that_is_down_is_not_awaited(stops):
+    cluster = Cluster(5)
     if stops == "before":
         cluster.stop("n2")
     cluster.restart("n3", cut=[("n2", "n3")])
     cluster.run(1)
     cluster.stop("n2")
-    cluster.run(NOTICES_S[release])
+    cluster.run(NOTICES_S)
     assert {cluster.readiness(name) for name in cluster.running} == {""}
 
 
-def test_a_voter_is_awaited_while_a_leader_of_0_8_0_doubts_its_client_port():
-    cluster = Cluster(release="0.8.0")
-    cluster.restart("n3", cut=[("n2", "n3")])
-    cluster.closed = {"n2"}
-    for _ in range(20):
-        cluster.run(0.5)
-        assert cluster.readiness("n3") != ""
-
-
-@pytest.mark.parametrize("release", ["current", "0.8.0"])
 @pytest.mark.parametrize("cut", [[("n2", "n3")], [("n2", "n3"), ("n3", "n2")]])
-def test_a_node_that_becomes_leader_still_waits(release, cut):
-    cluster = Cluster(release=release)
+def test_a_node_that_becomes_leader_still_waits(cut):
+    cluster = Cluster()
     cluster.restart("n3", cut=cut)
     cluster.run(1)
     cluster.nodes["n1"].transfer("n3")
@@ -145,7 +120,7 @@ def test_a_node_that_becomes_leader_still_waits(release, cut):
     assert cluster.leader == "n3"
     assert cluster.readiness("n3").endswith("from n2")
     cluster.stop("n2")
-    cluster.run(NOTICES_S[release])
+    cluster.run(NOTICES_S)
     assert cluster.readiness("n3") == ""
 
 
@@ -161,7 +136,6 @@ def test_nodes_that_start_together_become_ready(size, started):
 def test_a_learner_is_not_awaited_but_waits_after_its_promotion():
     cluster = Cluster()
     leader, members = cluster.nodes["n1"], members_of("n1", "n2", "n3", "n4")
-    cluster.releases["n4"] = "current"
     cluster.add("n4", members).start()
     leader.do(leader.up().change_members, AddLearner(replace(members[-1], learner=True)))
     cluster.run(3)

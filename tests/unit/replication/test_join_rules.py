@@ -92,31 +92,17 @@ def test_nobody_chooses_twice() -> None:
 def test_a_node_follows_in_the_term_of_the_leader_that_admits_it() -> None:
     assert isinstance(judge(NEW, n2=voter(2, 5), n3=voter(3, 8)), Wait)
     assert judge(NEW, n2=voter(2, 5, admits=True), n3=voter(3, 8)) == Follow(5)
+    assert judge(NEW, n2=voter(2, 5, admits=True), n3=voter(3, 8, admits=True)) == Follow(8)
     assert judge(NEW, size=1, n9=voter(9, 5, admits=True)) == Follow(5)
     assert judge(CHOSEN, n2=voter(22, 5, admits=True)) == Follow(5)
 
 
-def old(incarnation: int, term: int) -> Facts:
-    """A voter of a release that admits nobody."""
-    return voter(incarnation, term, admits=None)
-
-
-def test_among_older_releases_a_node_rejoins_at_the_highest_term_that_all_answered() -> None:
-    assert isinstance(judge(NEW, n2=old(2, 5)), Wait)
-    assert judge(NEW, n2=old(2, 5), n3=voter(3, 8)) == Follow(8)
-    assert judge(CHOSEN, n2=old(22, 5), n3=old(33, 8)) == Follow(8)
-
-
-def test_an_older_release_that_is_no_voter_does_not_bring_back_its_rule() -> None:
-    assert isinstance(judge(NEW, n2=voter(2, 5), n3=voter(3, 8), n9=old(9, 1)), Wait)
-
-
-def test_among_older_releases_a_majority_has_to_have_kept_its_data() -> None:
-    assert isinstance(judge(NEW, n2=old(2, 5), n3=fresh(3)), Wait)
-    three = {"n2": old(2, 5), "n3": old(3, 6), "n4": old(4, 4)}
-    assert isinstance(judge(NEW, size=5, **three), Wait)
-    assert judge(NEW, size=5, **three, n5=fresh(5)) == Follow(6)
-    assert isinstance(judge(NEW, size=5, **{**three, "n4": fresh(4)}, n5=fresh(5)), Wait)
+def test_answers_alone_admit_no_node() -> None:
+    three = {"n2": voter(2, 5), "n3": voter(3, 6), "n4": voter(4, 4)}
+    assert "waiting to be admitted" in judge(NEW, size=5, **three).why
+    assert "waiting to be admitted" in judge(NEW, size=5, **three, n5=voter(5, 6)).why
+    assert "a response from n3" in judge(NEW, n2=voter(2, 5)).why
+    assert "only 1 other nodes are voting" in judge(NEW, n2=voter(2, 5), n3=fresh(3)).why
 
 
 def test_one_who_follows_is_only_waiting_for_the_log() -> None:

@@ -67,7 +67,7 @@ SAMPLES: dict[str, Message] = {
     },
     "snapshot_ack": {"index": 2, "snapshot_term": 1, "offset": 0, "done": False},
     "members": {"index": 2, "members": encode_members(members_of("n2", "n3")), "committed": True},
-    "vitals": {"wall_ms": 1, "sync_us": 1, "reached": ["n1"], "blocked": []},
+    "vitals": {"wall_ms": 1, "sync_us": 1, "reached": ["n1"], "blocked": [], "callers": []},
     "behind": {"known": 7},
     "history": {"request": 1, "reply": False, "data": b""},
     "values_wanted": {"request": 1, "keys": [b"k"]},
@@ -78,6 +78,7 @@ SAMPLES: dict[str, Message] = {
         "incarnation": 1,
         "virgin": False,
         "votes": True,
+        "admits": False,
         "founders": [],
         "members_index": 0,
         "members": encode_members(members_of("n1", "n2", "n3")),
@@ -228,7 +229,7 @@ def test_a_new_node_hears_the_answers_of_a_cluster_in_a_late_term() -> None:
     nonce = world.take("introduce")[0][1]["nonce"]
     late = 2**40
     for peer in ("n2", "n3"):
-        world.replica.receive(peer, sample("introduction", nonce=nonce, term=late))
+        world.replica.receive(peer, sample("introduction", nonce=nonce, term=late, admits=True))
     assert world.replica.engine.term == late
     assert StoreVote(late, None) in world.operations
     world.sync()

@@ -18,7 +18,7 @@ class Cluster(RaftCluster):
     """n1 leads, and a snapshot is due on every node. A snapshot lasts until `finish`."""
 
     def __init__(self, size=3, state_bytes=exchange.SMALL_STATE_BYTES, unknown=()):
-        self.unknown = unknown  # the fields that an older release neither sends nor reads
+        self.unknown = unknown  # the fields that are taken out of every message
         settings = ReplicaSettings(snapshot_entries=ENTRIES, snapshot_bytes=2 * MEBIBYTE)
         super().__init__([f"n{n + 1}" for n in range(size)], settings)
         self.found()
@@ -129,7 +129,7 @@ def test_a_stuck_snapshot_delays_the_others_for_a_limited_time(monkeypatch):
     assert len(cluster.run(2)) == 3
 
 
-def test_a_leader_of_an_older_release_delays_no_snapshot_for_long():
+def test_a_leader_that_names_no_node_delays_no_snapshot_for_long():
     assert len(Cluster(unknown=("turn", "wants_turn")).run(2)) == 3
 
 

@@ -4,7 +4,6 @@ import itertools
 
 import pytest
 
-from coord.core.base.levels import VITALS_LEVEL
 from coord.node.probes import why_not_ready
 from coord.replication.host.status import alarms_of, status_of
 from coord.replication.membership import Electorate, membership
@@ -20,22 +19,27 @@ DAYS_MS = 40 * DAY_MS
 
 
 class Cluster(RaftCluster):
-    """n1 leads at first. `old` nodes run a release without vitals, and `closed` has the pairs of a
-    node and a peer whose client port it cannot reach."""
+    """n1 leads at first. `closed` has the pairs of a node and a peer whose client port it cannot
+    reach. The vitals from and to the `mute` nodes are lost."""
 
-    def __init__(self, size=3, old=()):
+    carries_vitals = True
+
+    def __init__(self, size=3, mute=()):
+        self.mute = mute
         super().__init__([f"n{n + 1}" for n in range(size)], ReplicaSettings())
         self.sync_ms = dict.fromkeys(self.nodes, 2)
         self.lag_ms = dict.fromkeys(self.nodes, 0)
         self.ahead_ms = dict.fromkeys(self.nodes, 0)
         self.closed, self.leaders, self._syncs_since = set(), [], {}
         self.found()
-        for name, node in self.nodes.items():
+        for node in self.nodes.values():
             node.wall_ms = lambda n=node: NOON_MS + n.time_ms + self.ahead_ms[n.node_id]
-            for peer in self.nodes:
-                node.up().context.levels.heard(peer, VITALS_LEVEL - (name in old or peer in old))
         self.run(5)
         assert self.leaders == ["n1"]
+
+    def carry(self, sender, peer, message):
+        is_lost = message["type"] == "vitals" and (sender in self.mute or peer in self.mute)
+        return is_lost or super().carry(sender, peer, message)
 
     def __getitem__(self, name):
         return self.nodes[name].up()
@@ -156,12 +160,11 @@ def test_slowness_that_follows_the_leader_does_not_make_leadership_circle():
     assert cluster.leaders == ["n1", "n2", "n3", "n1"], "each node hands over once"
 
 
-@pytest.mark.parametrize(("old", "leaders"), [(["n2"], ["n1", "n3"]), (["n2", "n3"], ["n1"])])
-def test_a_slow_leader_hands_over_only_to_a_node_that_reports_its_syncs(old, leaders):
-    cluster = Cluster(old=old)
+@pytest.mark.parametrize(("mute", "leaders"), [(["n2"], ["n1", "n3"]), (["n2", "n3"], ["n1"])])
+def test_a_slow_leader_hands_over_only_to_a_node_that_reports_its_syncs(mute, leaders):
+    cluster = Cluster(mute=mute)
     cluster.sync_ms["n1"] = 400
     assert cluster.run(8) == leaders
-    assert not [line for line in cluster.take() if "-> n2 vitals" in line]
 
 
 @pytest.mark.parametrize("reason", ["fault", "shutdown"])
@@ -205,7 +208,7 @@ def test_an_unreachable_leader_hands_over_to_a_reachable_node(blocked, successor
 
 
 def test_a_node_that_cannot_report_its_own_blocked_port_does_not_take_over():
-    cluster = Cluster(5, old=["n2"])
+    cluster = Cluster(5, mute=["n2"])
     cluster.block("n1", "n2")
     assert cluster.run(7) == ["n1", "n3"]
 
@@ -264,8 +267,9 @@ def test_without_a_majority_against_it_each_clock_stays_in_use(ahead_ms):
 def test_a_new_node_learns_the_time_before_it_has_joined():
     replica = RaftCluster(["n1", "n2", "n3"], ReplicaSettings()).nodes["n1"].up()
     stamp = {"type": "vitals", "term": 0, "boot": 1, "number": 1}
+    report = {"wall_ms": NOON_MS, "sync_us": 0, "reached": [], "blocked": [], "callers": []}
     for peer in "n2", "n3":
-        replica.receive(peer, dict(stamp, wall_ms=NOON_MS, sync_us=0, reached=[], blocked=[]))
+        replica.receive(peer, stamp | report)
     assert not replica.own_join.follows
     assert replica.vitals.clock.correct(NOON_MS + DAYS_MS) == NOON_MS
 
@@ -370,15 +374,6 @@ def test_a_learner_needs_a_majority_of_the_voters():
 
 def test_a_new_cluster_starts_at_its_earliest_clock():
     assert majority_clock(3)[0].reached_ms(NOON_MS, 0) == NOON_MS
-
-
-def test_a_release_without_vitals_confirms_only_what_no_clock_contradicts():
-    cluster = Cluster(old=["n3"])
-    clock, node = cluster["n1"].vitals.clock, cluster.nodes["n1"]
-    right_ms = node.wall_ms()
-    assert clock.reached_ms(right_ms + DAYS_MS, NOON_MS) == pytest.approx(right_ms, abs=1)
-    clock.forget("n2")
-    assert clock.reached_ms(right_ms + DAYS_MS, NOON_MS) == right_ms + DAYS_MS
 
 
 @pytest.mark.parametrize(

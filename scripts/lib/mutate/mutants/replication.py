@@ -211,8 +211,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "rejoining-node-takes-the-lowest-term",
         "coord/replication/raft/membership/join_rules.py",
-        "return Follow(max(answers[peer].term for peer in peers if peer in answers))",
-        "return Follow(min(answers[peer].term for peer in peers if peer in answers))",
+        "return Follow(max(admitted_in))",
+        "return Follow(min(admitted_in))",
         "tests/unit/replication/test_join_rules.py",
     ),
     mutant(
