@@ -16,9 +16,11 @@ import pytest
 from coord.client import Client, Credentials
 from coord.node import security
 from coord.security.credentials import load_credentials
+from coord.security.node_certificates import NodeCertificates
 from coord.security.tokens import fingerprint_of
 from tests.support.etcdctl import use_watches_and_leases
 from tests.support.founded_cluster import founded_cluster
+from tests.support.legacy_certificates import add_legacy_usage
 from tests.support.ordinary_ca import mount, new_ca, new_leaf
 from tests.support.secure_nodes import CLUSTER, IDS, SecureCluster, secure_cluster
 from tests.support.secured import ADMIN
@@ -70,15 +72,17 @@ async def test_upgraded_nodes_replace_their_legacy_certificates(
     """n1 signs its own. n2 has joined with a token, so it asks the leader."""
     monkeypatch.setattr(security, "LOOK_AGAIN_S", 0.05)
     monkeypatch.setattr(security, "RETRY_UPGRADE_S", 0.05)
-    monkeypatch.setattr("coord.node.node.STANDARD_CERTIFICATES_LEVEL", 99)
     async with founded_cluster(tmp_path) as cluster:
-        replace(cluster.files, legacy=True).renew()
-        joined = await cluster.start(await cluster.join(await cluster.token()))
+        own = cluster.files.certificates_of("n1")
+        configuration = await cluster.join(await cluster.token())
+        for node_id, directory in ("n1", own), ("n2", configuration.parent / "tls"):
+            add_legacy_usage(directory, own / "ca.key")
+            assert NodeCertificates(directory, "c", node_id).files.is_legacy
+        joined = await cluster.start(configuration)
         assert joined.security is not None
         certificates = joined.security.certificates
-        assert certificates.files.is_legacy
-        monkeypatch.setattr("coord.node.node.STANDARD_CERTIFICATES_LEVEL", 8)
         await eventually(lambda: not certificates.files.is_legacy, 20)
+        await eventually(lambda: not NodeCertificates(own, "c", "n1").files.is_legacy, 20)
         if shutil.which("etcdctl"):
             await cluster.client.auth.put_user("ann", roles=["worker"], password=PASSWORD)
             roots = cluster.files.certificates_of("n1") / "ca.crt"
