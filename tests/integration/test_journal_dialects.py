@@ -7,24 +7,17 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import grpc
 import pytest
 
 from agentnode import Agent, Context
 from coord.client import Client
 from coord.core.tasks.records import decode_task, encode_task
-from coord.pb.cluster_pb2 import RaiseLevelRequest
-from coord.pb.session_pb2 import OpenSessionRequest
-from coord.pb.task_pb2 import ClaimRequest
-from coord.pb.task_pb2_grpc import TasksStub
 from coord.security.channels import aio_channel
 from coord.testing import LocalCluster
 from tests.support.plain_workers import PlainWorker
 from tests.support.rpc import local_node, refused
 from tests.support.virtual_time import on_virtual_time
 from tests.support.web import call, web_client
-
-ASYNCIO = "grpc-python-asyncio/1.71.0"
 
 
 @asynccontextmanager
@@ -144,50 +137,39 @@ async def test_a_migration_finishes_every_run_in_its_own_language(count: int) ->
         assert (cluster.now - began).total_seconds() < 5
 
 
-@pytest.mark.parametrize("level", [9, 10])
-@pytest.mark.parametrize("user_agent", ["grpc-go/1.70.0", ASYNCIO])
+@pytest.mark.parametrize("offer", [{}, {"types": [""]}])
 @on_virtual_time
-async def test_a_worker_that_declares_nothing_gets_its_own_effect_back(level, user_agent) -> None:
-    async with local_node(level=level) as node, Client(node.address) as client:
-        await node.stubs.cluster.RaiseLevel(RaiseLevelRequest(level=level))
-        task_id = (await client.tasks.submit("default")).task_id
-        worker = await PlainWorker(node.stubs.channel, user_agent).open()
-        (held,) = await worker.claim()
-        await worker.write(held, "EFFECT_BEGUN")
-        await worker.release(held)
-        again = await (await PlainWorker(node.stubs.channel, user_agent).open()).claim()
-        if level == 9 and user_agent == ASYNCIO:  # it could be an agent of 0.1.0
-            assert "sets journal_format 1" in (await client.tasks.explain(task_id)).summary
-        else:
-            assert [one.task_id for one in again] == [task_id]
-
-
-@on_virtual_time
-async def test_a_worker_on_the_library_of_the_python_client_is_known_by_its_session() -> None:
+async def test_a_worker_that_declares_nothing_keeps_its_own_runs(offer) -> None:
     async with local_node() as node, Client(node.address) as client:
-        await client.tasks.submit("default")
-        worker = await PlainWorker(node.stubs.channel, ASYNCIO).open(name="")
+        task_id = (await client.tasks.submit("default")).task_id
+        worker = await PlainWorker(node.stubs.channel).open(**offer)
         (held,) = await worker.claim()
         await worker.write(held, "EFFECT_BEGUN")
         await worker.release(held)
         assert not await client.tasks.claim(["default"])
-        assert len(await worker.claim()) == 1
+        again = await (await PlainWorker(node.stubs.channel).open(**offer)).claim()
+        assert [one.task_id for one in again] == [task_id]
 
 
-@pytest.mark.parametrize("offer", [{}, {"types": [""]}])
+@pytest.mark.parametrize("successor", ["plain", "python"])
 @on_virtual_time
-async def test_the_runs_of_early_python_clients_pass_to_todays(offer) -> None:
+async def test_a_stored_run_of_an_unnamed_worker_is_continued(successor) -> None:
     async with local_node() as node, Client(node.address) as client:
         task_id = (await client.tasks.submit("default")).task_id
-        early = await PlainWorker(node.stubs.channel, ASYNCIO).open(**offer)
-        (held,) = await early.claim()
-        await early.write(held, "EFFECT_BEGUN")
-        await early.release(held)
-        (task,) = await client.tasks.claim(["default"])
+        unnamed = await PlainWorker(node.stubs.channel, journal_dialect="unnamed").open()
+        (held,) = await unnamed.claim()
+        await unnamed.write(held, "EFFECT_BEGUN")
+        await unnamed.release(held)
+        assert [one.dialect for one in node.server.state_machine.state.tasks.values()] == [
+            "unnamed"
+        ]
+        plain = await PlainWorker(node.stubs.channel).open()
+        (task,) = await (plain.claim() if successor == "plain" else client.tasks.claim(["default"]))
         assert task.task_id == task_id
-        await client.journal.record(task, "price\x1f;", b"1")
-        await client.tasks.release(task)
-        assert await early.claim() == []
+        if successor == "python":
+            await client.journal.record(task, "price\x1f;", b"1")
+            await client.tasks.release(task)
+            assert await plain.claim() == []
 
 
 @on_virtual_time
@@ -239,7 +221,7 @@ async def test_a_recorded_workspace_path_needs_a_new_worker(tmp_path, monkeypatc
         await handle.signal("go")
         worker = await PlainWorker(channel).open()
         assert await worker.claim(journal_format=4) == []
-        assert "worker of 0.7.0" in (await cluster.client.tasks.explain(handle.task_id)).summary
+        assert "journal_format 5" in (await cluster.client.tasks.explain(handle.task_id)).summary
         assert len(await worker.claim(journal_format=5, wait_ms=5_000)) == 1
 
 
@@ -254,21 +236,13 @@ async def test_a_large_value_needs_a_worker_that_resolves_pointers() -> None:
         assert len(await worker.claim(journal_format=3, wait_ms=5_000)) == 1
 
 
-@pytest.mark.parametrize(
-    ("level", "dialect", "reason"),
-    [
-        (9, "go", "LEVEL_TOO_LOW"),
-        (10, "G o", "INVALID_ARGUMENT"),
-        (10, "g" * 65, "INVALID_ARGUMENT"),
-    ],
-)
+@pytest.mark.parametrize("dialect", ["G o", "g" * 65])
 @on_virtual_time
-async def test_a_dialect_that_cannot_be_recorded_is_refused(level, dialect, reason) -> None:
-    async with local_node(level=level) as node:
-        await node.stubs.cluster.RaiseLevel(RaiseLevelRequest(level=level))
+async def test_a_dialect_that_cannot_be_recorded_is_refused(dialect) -> None:
+    async with local_node() as node:
         worker = await PlainWorker(node.stubs.channel, journal_dialect=dialect).open()
         _, found, _, message = await refused(worker.claim())
-        assert (found, "journal_dialect" in message) == (reason, True)
+        assert (found, "journal_dialect" in message) == ("INVALID_ARGUMENT", True)
 
 
 @on_virtual_time
@@ -281,17 +255,3 @@ async def test_dialects_are_part_of_a_snapshot() -> None:
         _, restored = decode_task(encode_task(serial, task))
         assert restored.lease is not None
         assert (restored.dialect, restored.lease.dialect) == ("go", "go")
-
-
-async def test_a_node_knows_the_python_client_by_its_real_user_agent() -> None:
-    async with local_node() as node, Client(node.address) as client:
-        for _ in range(2):
-            await client.tasks.submit("default")
-        like_python = OpenSessionRequest(ttl_ms=60_000, name="host:1", nonce=bytes(16))
-        header = {"session_id": (await node.stubs.sessions.Open(like_python)).session_id}
-        request = ClaimRequest(header=header, queues=["default"], lease_ttl_ms=60_000)
-        await node.stubs.tasks.Claim(request)
-        with grpc.insecure_channel(node.address) as blocking:
-            await asyncio.to_thread(TasksStub(blocking).Claim, request)
-        tasks = node.server.state_machine.state.tasks.items()
-        assert [task.lease.dialect for _, task in tasks] == ["", "plain"]

@@ -14,25 +14,23 @@ from coord.pb import (
     wait_pb2_grpc,
 )
 from coord.pb.session_pb2 import CloseSessionRequest, OpenSessionRequest
-from tests.support.rpc import Stubs, WithMetadata
+from tests.support.rpc import Stubs
 
 
 class PlainWorker:
-    """Use it on virtual time, where a call's metadata can replace the user agent. `claim` holds
-    further fields of its claims."""
+    """`claim` holds further fields of its claims."""
 
-    def __init__(self, channel: Any, user_agent: str = "grpc-go/1.70.0", **claim: Any) -> None:
-        channel = WithMetadata(channel, ("user-agent", user_agent))
+    def __init__(self, channel: Any, **claim: Any) -> None:
         self.stubs = Stubs(channel)
         self._journal: Any = journal_pb2_grpc.JournalStub(channel)
         self._waits: Any = wait_pb2_grpc.WaitsStub(channel)
         self._claim = {"queues": ["default"], "worker": "plain", **claim}
         self.session_id = 0
 
-    async def open(self, name: str = "host:1", **offer: Any) -> PlainWorker:
+    async def open(self, **offer: Any) -> PlainWorker:
         """Open a session, and declare an offer if there is one."""
         session = OpenSessionRequest(
-            ttl_ms=86_400_000, nonce=os.urandom(16), kind="worker", name=name, queues=["default"]
+            ttl_ms=86_400_000, nonce=os.urandom(16), kind="worker", name="w:1", queues=["default"]
         )
         self.session_id = (await self.stubs.sessions.Open(session)).session_id
         if offer:

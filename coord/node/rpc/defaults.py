@@ -25,8 +25,6 @@ from coord.node.runtime import errors
 from coord.pb import auth_pb2, output_pb2, task_pb2
 from coord.security.tokens import TokenKind, fingerprints_in, new_token
 
-_PYTHON_CLIENT: Final = "grpc-python-asyncio/"
-
 _Completion = Callable[[Backend, Any, Call, Handler], Awaitable[bytes]]
 
 
@@ -53,18 +51,11 @@ def with_defaults(backend: Backend, method: Method) -> Method:
 def _fill_fields(backend: Backend, kind: Any, call: Call, serve: Handler) -> Awaitable[bytes]:
     request = _parsed(kind, call)
     filled = fill_defaults(request)
-    if kind is task_pb2.ClaimRequest and _is_plain_worker(call):
+    if kind is task_pb2.ClaimRequest:
         filled |= fill_dialect(request)
     if filled:
         call.rewrite(request)
     return serve(call)
-
-
-def _is_plain_worker(call: Call) -> bool:
-    """The Python clients of 0.1.0 and 0.2.0 say nothing about journals either, but later Python
-    workers must continue their runs. Another gRPC library shows that a caller is not one of them.
-    The leader looks for further signs in its session."""
-    return not str(call.metadata.get("user-agent", _PYTHON_CLIENT)).startswith(_PYTHON_CLIENT)
 
 
 async def _fill_term(backend: Backend, kind: Any, call: Call, serve: Handler) -> bytes:

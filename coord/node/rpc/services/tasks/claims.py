@@ -21,7 +21,7 @@ from coord.node.codec.tasks.commands import ClaimResponse, TaskKind
 from coord.node.codec.workflows.inputs import lost_input_error
 from coord.node.rpc.call import Call
 from coord.node.rpc.services.context import Backend, accepted
-from coord.node.rpc.services.tasks.withholding import Withholding, settle_dialect
+from coord.node.rpc.services.tasks.withholding import Withholding
 from coord.node.rpc.status import refusal
 from coord.node.rpc.value_reads import ValueReader
 from coord.node.runtime.claim_queue import Claimant
@@ -60,9 +60,6 @@ class Claiming:
             raise refusal(session_required("claiming"))
         backend.authorize(call, command)
         asked = call.parse(pb.ClaimRequest)
-        if settle_dialect(backend.state, asked):
-            command.journal_dialect = asked.journal_dialect
-            call.rewrite(asked)
         with backend.parked(call):
             async with backend.until_repeated(call, request_id) as is_repeat:
                 reply = await self._claim(call, command, request_id, is_repeat)

@@ -1,19 +1,20 @@
 """Keeps tasks away from workers that cannot read their journals, and would repeat their work.
 
 A journal has the *dialect* of the worker that has written it, and only that dialect reads it. The
-journals of Python workers have no dialect, nor have those from before feature level 10. They have a
+journals of Python workers have no dialect, nor have stored ones that predate dialects. They have a
 *format* instead, and every Python worker reads the formats before its own:
 
-    format 0   agents of 0.1.0 record effects in the key-value store, and ignore the journal
-    format 1   agents of 0.2.0 read entries under plain keys
+    format 1   entries under plain keys
     format 2   keys may carry hints: steps without a key, recorded failures, concurrent waits
     format 3   outcomes, payloads and inputs may be pointers to large values
-    format 4   runs under the strict replay rules, from feature level 11
-    format 5   paths of workspaces, the state of tools, changed Gemini chats, from feature level 12
+    format 4   runs under the strict replay rules
+    format 5   paths of workspaces, the state of tools, changed Gemini chats
+    format 6   paused graphs
+
+A claim that names neither has been given the plain dialect by `coord.node.rpc.defaults`.
 
 The leader releases a task that the log has assigned to the wrong worker, before that worker hears
-of it. This is no rule of the state machine, so it also holds before the feature level is raised,
-which is when old and new agents mix."""
+of it. This is no rule of the state machine, so a new format needs no feature level."""
 
 from __future__ import annotations
 
@@ -27,22 +28,12 @@ from coord.common.causes import ReturnCause
 from coord.common.released_messages import FOREIGN
 from coord.common.request_defaults import PLAIN_DIALECT
 from coord.core.attachments.queries import needs_pointers
-from coord.core.base.levels import (
-    DIALECTS_LEVEL,
-    PAUSED_GRAPHS_LEVEL,
-    STABLE_PATHS_LEVEL,
-    STRICT_LEVEL,
-)
 from coord.core.journal.queries import journal_of
-from coord.core.scheduling.state import SchedulingTables
-from coord.core.sessions.state import WORKER_KIND
 from coord.core.state import State
 from coord.core.tasks.commands.claim import HandedOut
 from coord.core.tasks.records import Task, serial_of
-from coord.node.runtime import errors
 from coord.pb import task_pb2 as pb
 
-_NO_JOURNAL: Final = 0
 _PLAIN_KEYS: Final = 1
 _HINTS: Final = 2
 _POINTERS: Final = 3
@@ -56,41 +47,17 @@ _PAUSED_GRAPHS: Final = 6
 _GRAPH_KEY: Final = "about the paused graph: "  # see `coord.integrations.langgraph.run`
 _HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.journal.slots`
 _SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
-_FIRST_READER: Final = {
-    _PLAIN_KEYS: "0.2.0",
-    _HINTS: "0.3.0",
-    _STRICT: "0.6.0",
-    _PATHS: "0.7.0",
-    _PAUSED_GRAPHS: "0.9.0",
-}
+_NEWEST: Final = _PAUSED_GRAPHS
 
-# Given to a worker that looks like an agent of 0.1.0. Such an agent never writes a journal, so a
-# journal with this mark is from a plain worker that uses the same gRPC library, and may return to
-# it. Otherwise it counts as no dialect, since an agent of 0.2.0 can look the same for a moment.
+# In stored tasks, this means that the node could not tell which kind of worker wrote the journal.
+# It counts as no dialect, so that both plain and Python workers can continue such a run.
 _UNNAMED: Final = "unnamed"
-_CLIENT_NONCE_BYTES: Final = 16
 
 # A released task waits briefly, then goes to the next worker in line. The delays grow with the
 # number of such tasks, so that they neither flood the log nor starve the tasks after them.
 _MIN_DELAY_S: Final = 0.5
 _MAX_DELAY_S: Final = 60.0
 _SPACING_S: Final = 0.02
-
-
-def settle_dialect(state: State, claim: pb.ClaimRequest) -> bool:
-    """Give a dialect to a claim that needs one, and return whether it did. Raises CallError if the
-    cluster cannot record the claim's own dialect yet."""
-    if claim.journal_dialect not in ("", PLAIN_DIALECT, _UNNAMED) and state.level < DIALECTS_LEVEL:
-        raise errors.level_too_low("journal_dialect", state.level, DIALECTS_LEVEL)
-    if claim.journal_dialect or claim.journal_format:
-        return False
-    session = state.sessions.get(claim.header.session_id)
-    # Every release of the Python client names its session, and draws a nonce of the same length.
-    if session is not None and not (session.name and len(session.nonce) == _CLIENT_NONCE_BYTES):
-        claim.journal_dialect = PLAIN_DIALECT
-    elif _inferred_format(state, claim) == _NO_JOURNAL:
-        claim.journal_dialect = _UNNAMED
-    return bool(claim.journal_dialect)
 
 
 class Withholding:
@@ -103,22 +70,15 @@ class Withholding:
         self, state: State, claim: pb.ClaimRequest, tasks: Sequence[HandedOut]
     ) -> dict[str, pb.ReleaseItem]:
         """Return the items that release these tasks, by task id."""
-        dialect, declared = _named(claim.journal_dialect), claim.journal_format
-        usual = declared or (_PLAIN_KEYS if dialect else _inferred_format(state, claim))
-        # Parking declares the worker, which would change the format that is inferred for it.
-        parks = state.level >= DIALECTS_LEVEL and bool(dialect or declared)
-        newest, found = _STRICT if state.level >= STRICT_LEVEL else _POINTERS, {}
-        newest = _PATHS if state.level >= STABLE_PATHS_LEVEL else newest
-        newest = _PAUSED_GRAPHS if state.level >= PAUSED_GRAPHS_LEVEL else newest
+        dialect, readable = _named(claim.journal_dialect), claim.journal_format or _PLAIN_KEYS
+        found = {}
         for task_id, token, _, _ in tasks:
             task = state.tasks.get(serial_of(task_id))
             if task is None or task.lease is None or task.token != token:
                 continue  # a repeated claim names tasks that it has lost since
-            if declared >= newest and task.dialect == dialect == "":
+            if readable >= _NEWEST and task.dialect == dialect == "":
                 continue
-            readable = usual or (_PLAIN_KEYS if task.dialect == _UNNAMED else _NO_JOURNAL)
-            reason = _foreign_reason(state, task, dialect, readable)
-            if reason and parks:
+            if reason := _foreign_reason(state, task, dialect, readable):
                 found[task_id] = pb.ReleaseItem(
                     task_id=task_id,
                     fencing_token=token,
@@ -126,7 +86,7 @@ class Withholding:
                     rejected_by="dialect",
                     cause=ReturnCause.FOREIGN_JOURNAL,
                 )
-            elif reason := reason or _format_reason(state, task, readable):
+            elif reason := _format_reason(state, task, readable):
                 found[task_id] = pb.ReleaseItem(
                     task_id=task_id,
                     fencing_token=token,
@@ -167,53 +127,35 @@ def _format_reason(state: State, task: Task, readable: int) -> str:
     if readable < _POINTERS and needs_pointers(state, task):
         return (
             "the task has a value of more than 1 MiB, which the worker cannot read, so the task"
-            " waits for a worker that sets journal_format 3, as the Python SDK does from 0.3.0 on"
+            " waits for a worker that sets journal_format 3 or more"
         )
-    needed = _NO_JOURNAL if _named(task.dialect) else _key_format(state, task)
+    needed = _PLAIN_KEYS if _named(task.dialect) else _key_format(state, task)
     if needed <= readable:
         return ""
-    release = f"{_FIRST_READER[needed]} or later, or one that sets journal_format {needed}"
+    reader = f"a worker that sets journal_format {needed} or more"
     if task.needs is not None and task.needs.affinity_key and not task.needs.affinity_over:
         # Each release pins it to the same worker again, so no newer worker ever gets it.
         return (
             "the worker is too old to read the task's journal, but owns its affinity key:"
-            f" drain the worker, or replace it with a worker of {release}"
+            f" drain the worker, or replace it with {reader}"
         )
     return (
         "the worker is too old to read the task's journal and would repeat its work, so the task"
-        f" waits for a worker of {release}"
+        f" waits for {reader}"
     )
-
-
-def _inferred_format(state: State, claim: pb.ClaimRequest) -> int:
-    """Agents open sessions of kind "worker", and since 0.2.0 they also declare an offer. Other
-    programs use the journal through the client, if at all."""
-    session_id = claim.header.session_id
-    session = state.sessions.get(session_id)
-    scheduling: SchedulingTables = state.parts["scheduling"]
-    worker = scheduling.workers.get(session_id)
-    if session is None or (session.kind == WORKER_KIND and worker is None):
-        return _NO_JOURNAL
-    return _PLAIN_KEYS
 
 
 def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
     keys = _keys_of(state, task)
-    if state.level >= PAUSED_GRAPHS_LEVEL and _GRAPH_KEY in keys:
+    if _GRAPH_KEY in keys:
         return _PAUSED_GRAPHS
-    if state.level >= STABLE_PATHS_LEVEL and any(
-        k in keys for k in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)
-    ):
+    if any(key in keys for key in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)):
         return _PATHS
-    if state.level >= STRICT_LEVEL:
-        marks = (one.marks for one in journal_of(state).entries.of(task.serial))
-        if _STRICT_HINT in keys or any(_STRICT_HINT in one for one in marks):
-            return _STRICT
-    if _HINT.search(keys):
-        return _HINTS
-    journal = journal_of(state).journals.get(task.serial)
-    return _PLAIN_KEYS if journal is not None and journal.effects else _NO_JOURNAL
+    marks = (one.marks for one in journal_of(state).entries.of(task.serial))
+    if _STRICT_HINT in keys or any(_STRICT_HINT in one for one in marks):
+        return _STRICT
+    return _HINTS if _HINT.search(keys) else _PLAIN_KEYS
 
 
 def _is_begun(state: State, task: Task) -> bool:
