@@ -129,17 +129,6 @@ async def test_a_quota_can_be_left_to_the_machine_again() -> None:
         assert (quota.limit_bytes, quota.automatic) == (1 << 30, True)
 
 
-async def test_at_level_0_settings_are_refused() -> None:
-    async with local_node(level=0) as node:
-        for call in (
-            node.stubs.tasks.SetQueue(pb.SetQueueRequest(queue="q")),
-            node.stubs.tasks.DeleteQueue(pb.DeleteQueueRequest(queue="q")),
-            node.stubs.cluster.SetQuota(cluster.SetQuotaRequest(limit_bytes=1 << 30)),
-        ):
-            _, reason, metadata, _ = await refused(call)
-            assert (reason, metadata["needed"]) == ("LEVEL_TOO_LOW", "1")
-
-
 async def test_no_task_starts_while_the_disk_is_about_to_be_full() -> None:
     free_bytes = [1 << 30]
     async with local_node(free_disk_bytes=lambda: free_bytes[0]) as node:

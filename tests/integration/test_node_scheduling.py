@@ -179,20 +179,3 @@ async def test_a_rate_lets_waiting_uses_through_in_time(node: LocalNode) -> None
     assert all([(await one).taken for one in uses])
     assert time.monotonic() - began >= 0.4
     assert node.log_index() - before <= 10
-
-
-async def test_what_an_older_cluster_does_not_know_is_refused() -> None:
-    async with local_node(level=0) as node:
-        stubs, item = node.stubs, {"task_id": "t1", "fencing_token": 1, "charges": {"usd": 1}}
-        complete = task_pb2.CompleteRequest(items=[task_pb2.CompleteItem(**item)])
-        before = node.log_index()
-        for call, what in (
-            (stubs.scheduling.SetLimit(pb.SetLimitRequest(name="a", slots=1)), "SET_LIMIT"),
-            (submit(node, pb.Needs(concurrency_key="k", concurrency_limit=1)), "needs"),
-            (stubs.tasks.Complete(complete), "charges"),
-        ):
-            _, reason, metadata, message = await refused(call)
-            assert (reason, metadata["needed"]) == ("LEVEL_TOO_LOW", "3")
-            assert message.startswith(f"{what} needs feature level 3")
-        assert node.log_index() == before
-        assert await submit(node)

@@ -7,6 +7,7 @@ import json
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from coord.client import Client
-from coord.core.base.levels import AUTH_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
+from coord.node.runtime import bootstrap
+from coord.node.runtime.driver import Driver
 from coord.pb import auth_pb2
 from coord.replication.host.local import LocalReplicator
 from coord.security import jwts
@@ -138,14 +141,18 @@ async def test_a_jwt_is_invalid_only_after_a_load_has_missed_its_key(
 
 
 @on_virtual_time
-async def test_the_first_token_is_not_rejected_between_the_election_and_its_registration() -> None:
-    level = AUTH_LEVEL  # only the highest level is raised automatically
-    async with local_node(
-        level=level, admin_token_hash=ADMIN.secret_hash, certificates=object()
-    ) as node:
+async def test_the_first_token_is_not_rejected_between_the_election_and_its_registration(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # The raise to the highest level releases the registration.
+    monkeypatch.setattr(bootstrap, "LOWEST_LEVEL", HIGHEST_LEVEL)
+    monkeypatch.setattr(
+        "coord.node.rpc.server.Driver", partial(Driver, founding_level=LOWEST_LEVEL)
+    )
+    async with local_node(admin_token_hash=ADMIN.secret_hash, certificates=object()) as node:
         admin = Person(node.stubs.channel, ADMIN)
         stranger = Person(node.stubs.channel, new_token(TokenKind.ACCESS))
         assert (await attempt(admin, "Auth/WhoAmI")).reason == "NO_LEADER"
         assert (await attempt(stranger, "Auth/WhoAmI")).reason == "UNAUTHENTICATED"
-        await node.server.levels.raise_to(level)
+        await node.server.levels.raise_to(HIGHEST_LEVEL)
         assert (await attempt(admin, "Auth/WhoAmI")).reason == ""

@@ -124,10 +124,8 @@ async def outsider(node: Secured) -> Person:
     """A user with every right, but only on things named "mine"."""
     verbs = ("read", "submit", "work", "write", "manage")
     acts = [(verb, thing) for verb in verbs for thing in THINGS]
-    if node.node.server.state_machine.state.level >= 8:
-        acts += [(verb, "topic") for verb in verbs]
-        acts += [("read", "board"), ("write", "board")]
-        acts.append(("use", "limit"))
+    acts += [(verb, "topic") for verb in verbs]
+    acts += [("read", "board"), ("write", "board"), ("use", "limit")]
     await node.put_role("mine", *[(*act, b"mine", b"minf") for act in acts])
     await define_mine(node)
     return await node.person("eve", "mine")
@@ -229,8 +227,8 @@ def effects(known: Known) -> Cases:
     return [one for one in holder_cases(known) if "'pay'" in str(one)]
 
 
-async def test_at_level_7_the_leader_keeps_foreign_effects_out_of_the_log() -> None:
-    async with victim(level=7) as (node, known):
+async def test_no_user_ends_the_effects_of_another() -> None:
+    async with victim() as (node, known):
         assert await breaches(node, known, await outsider(node), effects) == []
         eve = await colleague(node)
         for method, fields in effects(known):

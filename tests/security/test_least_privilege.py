@@ -89,13 +89,3 @@ async def test_a_worker_takes_and_charges_only_its_own_limits() -> None:
         held = {"task_id": task.task_id, "fencing_token": task.fencing_token}
         charged = await ask(al, "Scheduling/Charge", **held, charges=charges)
         assert charged.uncounted == [], "the submitter has put this limit on the task"
-
-
-async def test_at_level_7_the_leader_protects_approvals_and_rejects_new_verbs() -> None:
-    async with victim(level=7) as (node, _):
-        op = await node.person("op", "operator")
-        outcome = await attempt(op, "Workflows/ControlNode", id="run", node="ok", control=3)
-        assert "would bypass the approval" in outcome.text
-        rules = [{"verb": "start", "thing": "workflow"}]
-        outcome = await attempt(node.admin, "Auth/PutRole", name="web", rules=rules)
-        assert outcome.reason == "LEVEL_TOO_LOW"

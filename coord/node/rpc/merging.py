@@ -4,8 +4,8 @@ A unary call costs both nodes several times as much as the step in it. While few
 flight, each leaves immediately. Otherwise the follower collects calls after each message, until the
 leader answers a call of that message.
 
-This is an ordinary call stream, except that each call names its own caller. A leader that supports
-this confirms it before anything is sent, so an older one never receives a call here.
+This is an ordinary call stream, except that each call names its own caller. Nothing is sent until
+the leader has confirmed the stream.
 """
 
 from __future__ import annotations

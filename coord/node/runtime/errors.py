@@ -99,7 +99,7 @@ def no_leader() -> CallError:
 
 def catching_up() -> CallError:
     """The error if a node's state is too old to decide about a call. Nothing was done.
-    Clients of every release retry this reason on another node."""
+    Clients retry this reason on another node."""
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.NO_LEADER,

@@ -189,14 +189,6 @@ async def test_a_cluster_on_hold_takes_none(node: Scheduled) -> None:
     assert await node.step(1) == [1]
 
 
-async def test_the_schedule_waits_for_the_upgrade_and_says_so(tmp_path: Path) -> None:
-    async with local_node(level=7) as local:
-        node = Scheduled(local, tmp_path)
-        async with node.client:
-            assert await node.step(1) == []
-            assert "coord cluster level raise" in await node.problem()
-
-
 async def test_scheduled_backups_are_encrypted(tmp_path: Path) -> None:
     key = create_key(tmp_path / "key")
     async with local_node() as local:

@@ -73,10 +73,10 @@ async def test_a_chat_takes_at_most_five_times_its_text(turns: int) -> None:
 @pytest.mark.parametrize(
     ("level", "is_shared"), [(HIGHEST_LEVEL, True), (HIGHEST_LEVEL + 1, False)]
 )
-async def test_sessions_are_shared_from_the_feature_level_on(
+async def test_sessions_are_shared_only_at_a_level_that_is_served(
     monkeypatch: pytest.MonkeyPatch, level: int, is_shared: bool
 ) -> None:
-    monkeypatch.setattr(history, "HISTORY_CHUNKS_LEVEL", level)
+    monkeypatch.setattr(history, "LOWEST_LEVEL", level)
     plain = Agent()
 
     @plain.task()
@@ -187,4 +187,4 @@ def test_a_copy_has_whole_pages_and_a_backup_has_each_chunk_once(
         write(restored_store)
         assert all(page.merge_into(restored_store) for page in pages[1:])
         assert has_turns(restored_store, turns)
-    assert len(unsealed(pages[-1].encode())) == 6  # what older builds expect
+    assert len(unsealed(pages[-1].encode())) == 6  # empty chunks are omitted

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coord.core.base.levels import AUTH_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.node.runtime import bootstrap
 from coord.node.runtime.bootstrap import FirstToken
 from tests.support.waiting import eventually
@@ -18,7 +18,7 @@ class Cluster:
     """What a node sees. Tokens that are sent become known, unless `broken`."""
 
     def __init__(self) -> None:
-        self.state: Any = SimpleNamespace(level=AUTH_LEVEL)
+        self.state: Any = SimpleNamespace(level=LOWEST_LEVEL)
         self.known: set[bytes] = set()
         self.sent: list[bytes] = []
         self.broken = False
@@ -57,12 +57,12 @@ async def test_the_leader_sends_it_once(cluster: Cluster) -> None:
 
 
 async def test_it_waits_for_the_feature_level(cluster: Cluster) -> None:
-    cluster.state.level = AUTH_LEVEL - 1
+    cluster.state.level = LOWEST_LEVEL - 1
     part = FirstToken(b"one", lambda: cluster.state, cluster.send)
     part.on_leader_change(seen(leads=True))
     await asyncio.sleep(0)
     assert cluster.sent == []
-    cluster.state.level = AUTH_LEVEL
+    cluster.state.level = LOWEST_LEVEL
     part.on_applied(())
     await eventually(lambda: cluster.sent == [b"one"])
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.core.journal.queries import journal_of
 from coord.core.journal.sealing import MAX_SEALED_ENTRIES, SealJournals
 from coord.core.journal.state import Entry, add_entry
@@ -17,7 +18,7 @@ from tests.unit.core.test_references import STEP, Node
 
 def start_sealer(tasks, entries, after_ms, commits=False):
     """Return a state with idle journals, and the list of the commands that get proposed."""
-    node, loop = Node(level=10), asyncio.get_running_loop()
+    node, loop = Node(level=LOWEST_LEVEL), asyncio.get_running_loop()
     node.do(SubmitTasks([TaskSpec("q", b"")] * tasks))
     state, tables = node.machine.state, journal_of(node.machine.state)
     for task in state.tasks.values():
