@@ -52,18 +52,6 @@ async def test_an_approval_is_answered_days_later(cluster, site):
     assert await site.answers() == [BOUGHT]
 
 
-async def test_a_turn_fails_below_level_9_before_its_handler_runs(monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
-    async with LocalCluster() as cluster:
-        await cluster.client.cluster.raise_level(8)
-        cluster.work(chat_shop.agent)
-        call = await Site(shop).say("tea")
-        assert (call.shown, call.events[-1]["type"]) == ([], "error")
-        (turn,) = await cluster.client.tasks.list()
-        assert "a chat task needs feature level 9" in turn.last_error
-        assert turn.attempt == 1
-
-
 async def test_half_an_emoji_does_not_break_a_conversation(cluster):
     async def reply(ctx: Context, turn: Turn) -> str:
         ctx.emit(f"{turn.text} \ud83d!")

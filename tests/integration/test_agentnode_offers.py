@@ -131,22 +131,6 @@ async def test_charges_and_faults_reach_the_limits() -> None:
         assert (blocker.kind, blocker.name) == ("breaker", "bank")
 
 
-async def test_below_level_3_workers_work_as_before() -> None:
-    registry = Registry()
-
-    @registry.task()
-    def spend(_: object, ctx: TaskContext) -> int:
-        ctx.charge("usd", 7)
-        return 1
-
-    async with local_node(level=2) as node, worker(node.address, registry) as client:
-        task = await client.tasks.submit("q")
-        assert await client.tasks.result(task.task_id, timeout_ms=10_000) == b"1"
-        with pytest.raises(FailedPreconditionError) as error:
-            await client.tasks.submit("q", limits={"x": 1})
-        assert error.value.reason == "LEVEL_TOO_LOW"
-
-
 async def test_what_could_never_run_is_refused_if_asked() -> None:
     async with local_node() as node, Client(node.address) as client:
         await client.tasks.submit("q", requires=["moon"])

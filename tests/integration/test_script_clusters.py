@@ -9,8 +9,6 @@ import pytest
 from agentnode import Agent, Context
 from agentnode.errors import WorkerRefusedError
 from coord.client import Client, Credentials, PermissionDeniedError
-from coord.core.base.levels import HIGHEST_LEVEL
-from coord.node.runtime.driver import Driver
 from tests.support.coord_command import coord_here
 from tests.support.rpc import local_node
 from tests.support.secure_nodes import secure_cluster
@@ -39,9 +37,7 @@ def application():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", [8, pytest.param(HIGHEST_LEVEL, marks=pytest.mark.long)])
-async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys, level):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
+async def test_run_and_serve_on_a_secured_cluster(tmp_path, capsys):
     agent, job, flow, sent = application()
     run = partial(asyncio.to_thread, agent.run)
     async with secure_cluster(tmp_path) as cluster:
@@ -51,7 +47,6 @@ async def test_run_and_serve_on_a_secured_cluster(tmp_path, monkeypatch, capsys,
             async with Client(
                 cluster.endpoints, credentials=Credentials(ADMIN.text, roots)
             ) as admin:
-                assert (await admin.cluster.level()).level == level
                 await admin.auth.put_user(name, [f"{role}@shop" for role in roles])
                 own = Credentials((await admin.auth.create_token(name)).text, roots)
             return agent.connect(cluster.endpoints, credentials=own, namespace="shop")

@@ -1,5 +1,5 @@
 """A fake client for worker tests that need what `coord.testing` cannot provide: injected faults,
-old feature levels, or handlers in other processes."""
+or handlers in other processes."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Any
 
 from agentnode.base.ports import (
+    Charges,
     ClaimedTask,
     CoordError,
     DefiniteError,
@@ -31,6 +31,7 @@ from coord.client.tasks.emitted import encode
 from coord.client.tasks.slots import Slots
 from coord.client.transport.errors import DeadlineError
 from coord.client.types import TaskState
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.pb.workflow_pb2 import Commit
 from tests.support.fake_journal import FakeJournal
 
@@ -43,12 +44,13 @@ class FakeTask:
     state: str = "ready"
     results: list[bytes] = field(default_factory=list)
     errors: list[tuple[str, bool, int | None]] = field(default_factory=list)
-    charges: list[Mapping[str, int] | None] = field(default_factory=list)  # of the attempts
+    reports: list[Charges] = field(default_factory=list)  # the running totals of its leases
     faults: int = 0
     error_classes: list[int | None] = field(default_factory=list)
     released: int = 0
     delays_ms: list[int] = field(default_factory=list)  # of the releases
     reasons: list[str] = field(default_factory=list)
+    rejected_by: str = ""  # the fingerprint of the code that has parked it
     checkpoint: bytes = b""
     progress: list[int] = field(default_factory=list)
     heartbeats: int = 0
@@ -59,7 +61,7 @@ class FakeTask:
 class FakeTasks:
     """`Client.tasks` with faults to order: set `fail_next[method]` to a list of errors."""
 
-    def __init__(self, max_attempts: int = 3) -> None:
+    def __init__(self, max_attempts: int) -> None:
         self.known: dict[str, FakeTask] = {}
         self.fail_next: dict[str, list[CoordError]] = {}
         self.calls: list[tuple[str, Any]] = []
@@ -96,6 +98,8 @@ class FakeTasks:
                 attempt=0,
                 max_attempts=self._max_attempts,
                 lease_ttl_ms=0,
+                feature_level=LOWEST_LEVEL,
+                submitted_unix_ms=round(time.time() * 1_000),
                 **fields,
             )
         )
@@ -149,6 +153,8 @@ class FakeTasks:
             checkpoint=task.checkpoint,
             session_id=self.session_id,
             claimed_at_s=time.monotonic() - self.claim_age_s,
+            cluster_time_ms=round(time.monotonic() * 1_000),
+            claimed_unix_ms=round(time.time() * 1_000),
         )
         task.state = "claimed"
         if self.steal_after_claim:
@@ -181,19 +187,13 @@ class FakeTasks:
         return ItemResult(error=error)
 
     async def complete(
-        self,
-        task: ClaimedTask,
-        result: bytes,
-        *,
-        charges: Mapping[str, int] | None = None,
-        commit: Commit | None = None,
+        self, task: ClaimedTask, result: bytes, *, commit: Commit | None = None
     ) -> None:
         self.calls.append(("complete", task.task_id))
         if self.completes_wait is not None:
             await self.completes_wait.wait()
         known = self._checked("complete", task)
         known.results.append(result)
-        known.charges.append(charges)
         known.commit = commit
         known.state = "completed"
 
@@ -211,7 +211,6 @@ class FakeTasks:
         self.calls.append(("fail", task.task_id))
         known = self._checked("fail", task)
         known.errors.append((error, retryable, retry_after_ms))
-        known.charges.append(charges)
         known.faults += fault
         known.error_classes.append(error_class)
         if retryable and known.claim.attempt < self._max_attempts:
@@ -221,14 +220,21 @@ class FakeTasks:
             known.state = "dead"
 
     async def release(
-        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", cause: str = ""
+        self,
+        task: ClaimedTask,
+        *,
+        delay_ms: int = 0,
+        reason: str = "",
+        rejected_by: str = "",
+        cause: str = "",
     ) -> None:
         self.calls.append(("release", task.task_id))
         known = self._checked("release", task)
         known.released += 1
         known.delays_ms.append(delay_ms)
         known.reasons.append(reason)
-        known.state = "released"
+        known.rejected_by = rejected_by
+        known.state = "parked" if rejected_by else "released"
 
     def _checked(self, method: str, claim: ClaimedTask) -> FakeTask:
         self.fault(method)
@@ -350,11 +356,9 @@ class FakeWork:
         with self._settling(task):
             await self._tasks.fail(task, error, **fields)
 
-    async def release(
-        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", cause: str = ""
-    ) -> None:
+    async def release(self, task: ClaimedTask, **fields: Any) -> None:
         with self._settling(task):
-            await self._tasks.release(task, delay_ms=delay_ms, reason=reason)
+            await self._tasks.release(task, **fields)
 
     @contextlib.contextmanager
     def _settling(self, task: ClaimedTask) -> Iterator[None]:
@@ -370,7 +374,6 @@ class FakeWork:
 @dataclass(frozen=True)
 class FakeKeyValue:
     value: bytes
-    mod_revision: int
 
 
 class FakeKv:
@@ -378,24 +381,30 @@ class FakeKv:
 
     def __init__(self) -> None:
         self.entries: dict[str, FakeKeyValue] = {}
-        self.revision = 0
 
     async def get(self, key: str) -> FakeKeyValue | None:
         await asyncio.sleep(0)
         return self.entries.get(key)
 
-    async def compare_and_set(self, key: str, expected_mod_revision: int, value: bytes) -> bool:
-        await asyncio.sleep(0)
-        found = self.entries.get(key)
-        if (found.mod_revision if found else 0) != expected_mod_revision:
-            return False
-        self.revision += 1
-        self.entries[key] = FakeKeyValue(value, self.revision)
-        return True
-
     async def delete(self, key: str) -> None:
         await asyncio.sleep(0)
         self.entries.pop(key, None)
+
+
+class FakeLimits:
+    """`Client.limits`, as far as every worker uses it. Tests of limits use `coord.testing`."""
+
+    take = None
+
+    def __init__(self, tasks: FakeTasks) -> None:
+        self._tasks = tasks
+
+    async def charge(self, task: ClaimedTask, charges: Charges) -> list[str]:
+        self._tasks.known[task.task_id].reports.append(charges)
+        return []
+
+    async def give_back(self, task: ClaimedTask, name: str, **fields: Any) -> None:
+        self._tasks.calls.append(("give_back", task.task_id))
 
 
 class FakeAuth:
@@ -439,12 +448,12 @@ class FakeFlows:
 
 
 class FakeClient:
-    def __init__(self) -> None:
+    def __init__(self, max_attempts: int = 3) -> None:
         self.workflows = FakeFlows()
-        self.tasks = FakeTasks()
+        self.tasks = FakeTasks(max_attempts)
         self.workers = FakeWorkers()
         self.kv = FakeKv()
-        self.limits = SimpleNamespace(take=None)  # tests of limits use `coord.testing`
+        self.limits = FakeLimits(self.tasks)
         self.auth = FakeAuth()
         self.stuck: list[list[str]] = []
 

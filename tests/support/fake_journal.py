@@ -24,14 +24,13 @@ DONE, NOT_DONE = JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE
 class FakeJournal:
     """`Client.journal`. `refusal` returns why a token does not hold a task.
 
-    `tail`: so many entries come with a claim. `is_old`: the cluster is below feature level 4."""
+    `tail`: so many entries come with a claim."""
 
     def __init__(self, refusal: Callable[[str, int], DefiniteError | None]) -> None:
         self.entries: dict[str, list[JournalEntry]] = {}
         self.fail_next: list[CoordError] = []
         self.before_answer: Callable[[], object] | None = None
         self.tail = 1_000
-        self.is_old = False
         self.pages_read = 0
         self._refusal = refusal
 
@@ -74,8 +73,6 @@ class FakeJournal:
         repeatable: bool = False,
     ) -> JournalEntry | None:
         await asyncio.sleep(0)
-        if self.is_old:
-            raise DefiniteError("journals need level 4", "LEVEL_TOO_LOW")
         entries = self.entries.setdefault(task.task_id, [])
         known = next((one for one in entries if self._is_same(one, key, state)), None)
         refusal = self._refuse(task, known, state)

@@ -89,7 +89,7 @@ async def test_every_framework_with_finished_and_waiting_turns(tmp_path):
         assert len(await client.kv.get_prefix("langgraph/head/")) == 2  # one is the release's
 
 
-async def test_the_waiting_graph_of_a_release_before_the_level_is_raised(tmp_path):
+async def test_the_waiting_graph_of_a_release_is_erased(tmp_path):
     async with upgraded(unpack("0.4.0", tmp_path), tmp_path, "directory", False) as (client, *_):
         (head,) = await client.kv.get_prefix("langgraph/head/")
         thread = head.key.decode().split("/")[2]

@@ -147,21 +147,26 @@ async def test_only_running_nodes_finish_and_another_worker_continues(
         gc.collect()
 
 
-async def test_a_graph_that_was_paused_is_withheld_from_older_workers(cluster, monkeypatch):
+async def test_a_graph_that_was_paused_is_withheld_from_a_lower_journal_format(
+    cluster, monkeypatch
+):
     agent, run = application(sequence())
     workers, handle = cluster.work(agent), await run.submit()
     await cluster.advance(1)
     await handle.pause()
     await cluster.advance(60)
     await workers.stop()
-    with monkeypatch.context() as old:  # what 0.7.0 declares, which raises KeyError on that turn
+    with monkeypatch.context() as old:
         for module in "claims", "work_link":
             old.setattr(f"coord.client.tasks.{module}.JOURNAL_FORMAT", 5)
         workers = cluster.work(agent)
         await handle.resume()
         await cluster.advance(10)
         assert started == ["a"]
-        assert "0.9.0 or later" in (await cluster.client.tasks.explain(handle.task_id)).summary
+        assert (
+            "journal_format 6 or more"
+            in (await cluster.client.tasks.explain(handle.task_id)).summary
+        )
         await workers.stop()
     cluster.work(agent)
     assert await handle.result() == started == [*"abc"]

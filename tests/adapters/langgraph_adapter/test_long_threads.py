@@ -1,7 +1,6 @@
 """A list of messages that grows is neither serialized nor uploaded again for each checkpoint."""
 
 import random
-from functools import partial
 
 import msgpack
 import pytest
@@ -15,7 +14,6 @@ from langgraph.checkpoint.base import empty_checkpoint
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
 from coord.integrations.langgraph import CoordSaver, SafeSerializer, serializer
-from coord.node.rpc.server import Driver
 from coord.testing import LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -74,14 +72,13 @@ async def test_edits_retention_and_copies_keep_every_value(cluster):
     assert await history(saver, {"configurable": {"thread_id": "copy"}}) == [state]
 
 
-@pytest.mark.parametrize(("level", "incremental"), [(11, True), (12, False), (12, True)])
-async def test_the_new_format_needs_the_option_and_the_level(monkeypatch, level, incremental):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=level))
+@pytest.mark.parametrize("incremental", [False, True])
+async def test_only_an_incremental_saver_stores_pieces(incremental):
     async with LocalCluster() as cluster:
         await save(saver := CoordSaver(cluster.client, incremental=incremental), growing(12))
         records = await cluster.client.kv.get_prefix("langgraph/checkpoint/")
         fields = {len(msgpack.unpackb(one.value)[3]["log"]) for one in records}
-        assert (fields == {4}) is (level == 11 or not incremental)
+        assert (fields == {4}) is (not incremental)
         assert await history(saver) == growing(12)
 
 

@@ -6,7 +6,6 @@ import json
 import struct
 import zlib
 from base64 import b64encode
-from functools import partial
 
 import pytest
 
@@ -22,8 +21,6 @@ from botocore.exceptions import ConnectionClosedError, EndpointConnectionError, 
 from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, current_context
 from coord.client import LimitBudget
 from coord.integrations.usage import metered, overloaded
-from coord.node.rpc import server
-from tests.support.deployments import checked_cluster
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import CLAUDE, GPT, WAYS
 from tests.support.provider_formats import TEXT
@@ -173,14 +170,6 @@ async def test_a_policy_that_equals_the_defaults_counts(cluster, way, policy):
         await chosen.submit(way == "restart")
     await cluster.advance(30)
     assert min(len(provider.requests), 4) == (3 if policy else 4)
-
-
-async def test_failures_use_attempts_until_the_cluster_records_policies(monkeypatch):
-    monkeypatch.setattr(server, "Driver", partial(server.Driver, founding_level=11))
-    async with checked_cluster() as cluster:
-        with pytest.raises(TaskFailedError):
-            await (await start(cluster, asking(provider := Provider(500)))).result()
-    assert len(provider.requests) == 3
 
 
 @pytest.mark.parametrize(("path", "requests"), [("chat/completions", 5), ("orders", 3)])

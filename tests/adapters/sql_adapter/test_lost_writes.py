@@ -11,7 +11,6 @@ from agentnode.replay.journal.store import Journal
 from coord.integrations.sql import transaction
 from coord.integrations.sql.database import TransientError
 from coord.integrations.sql.markers import Marker
-from coord.testing import LocalCluster
 from tests.adapters.sql_adapter.test_doubt import Faults, book_or_give_up
 from tests.adapters.sql_adapter.test_transactions import run
 from tests.support.databases import Booking, book
@@ -112,20 +111,6 @@ async def test_another_database_is_refused(cluster, lite, monkeypatch):
     monkeypatch.setattr(lite.engine.dialect, "name", "mysql")
     with pytest.raises(TaskFailedError, match="only PostgreSQL and SQLite"):
         await run(cluster, lite.engine, book, "tea")
-
-
-@pytest.mark.parametrize("level", [7, 8, 9])
-async def test_an_earlier_feature_level(lite, monkeypatch, level):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", level)
-    async with LocalCluster() as cluster:
-        await cluster.client.cluster.raise_level(level)
-        if level == 7:
-            with pytest.raises(TaskFailedError, match="needs feature level 8"):
-                await run(cluster, lite.engine, book, "tea")
-            return
-        deploys = await commit_without_record(cluster, lite, monkeypatch, book_or_give_up)
-        await resume(deploys, book_or_give_up, lite.engine)
-        assert (await deploys.result(), lite.texts()) == (1, ["tea"])
 
 
 async def test_replay_and_check_do_not_connect(cluster, lite):

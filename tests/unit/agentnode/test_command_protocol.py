@@ -12,7 +12,7 @@ import pytest
 
 from agentnode.base.ports import JournalState
 from agentnode.runners.command import ExecRunner
-from tests.support.agentnode import FakeClient, FakeTask, FakeTasks, running_worker
+from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.waiting import eventually
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "any_language"
@@ -33,8 +33,7 @@ def ask(request):
 
 async def run(code: str, attempts: int = 1) -> tuple[FakeTask, FakeClient]:
     """Run a command until its task is at its end."""
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=attempts)
+    client = FakeClient(max_attempts=attempts)
     task = client.tasks.add()
     runner = ExecRunner([sys.executable, "-c", SCRIPT + code], dialogue=True, kill_after_ms=100)
     async with running_worker(client, runner, lease_ttl_ms=60_000):

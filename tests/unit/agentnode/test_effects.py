@@ -25,12 +25,10 @@ Act = Callable[[], Any]
 
 
 class Acting:
-    """Handlers that make one effect happen, in both forms of handlers and of `once`, over a cluster
-    that has journals or does not have them yet."""
+    """Handlers that make one effect happen, in both forms of handlers and of `once`."""
 
-    def __init__(self, form: str, how: str, store: str) -> None:
+    def __init__(self, form: str, how: str) -> None:
         self.client, self.registry = FakeClient(), Registry()
-        self.client.journal.is_old = store == "ledger"
         self.acts: list[int] = []
         self._is_async = form == "async"
         self._named = how == "by name"
@@ -72,9 +70,9 @@ def how(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-@pytest.fixture(params=["journal", "ledger"])
-def acting(request: pytest.FixtureRequest, form: str, how: str) -> Acting:
-    return Acting(form, how, request.param)
+@pytest.fixture
+def acting(form: str, how: str) -> Acting:
+    return Acting(form, how)
 
 
 async def test_an_effect_happens_once_over_all_attempts(acting: Acting) -> None:
@@ -130,11 +128,8 @@ async def test_an_outcome_that_is_not_json_says_that_the_effect_has_happened(
     assert error.startswith("PermanentError: the effect took place, but the result of 'mail'")
 
 
-@pytest.mark.parametrize("store", ["journal", "ledger"])
-async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(
-    form: str, store: str
-) -> None:
-    acting = Acting(form, "by key", store)
+async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(form: str) -> None:
+    acting = Acting(form, "by key")
     seen: list[str] = []
 
     def suspend() -> None:
@@ -158,18 +153,7 @@ async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(
         except TaskCancelledError as error:
             seen.append(str(error))
 
-    if store == "ledger":
-        get = acting.client.kv.get
-
-        async def slow_get(key: str) -> Any:
-            found = await get(key)
-            if found is not None:
-                suspend()
-            return found
-
-        acting.client.kv.get = slow_get  # type: ignore[method-assign]
-    else:
-        acting.client.journal.before_answer = suspend
+    acting.client.journal.before_answer = suspend
     acting.registry.task("work")(sync_handler if form == "sync" else async_handler)
     task = acting.client.tasks.add()
     async with running_worker(acting.client, acting.registry):
@@ -179,11 +163,8 @@ async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(
     assert seen == ["lease lost"]
 
 
-# ---- in the journal
-
-
 async def test_a_lost_answer_before_the_effect_does_no_harm() -> None:
-    acting = Acting("sync", "by key", "journal")
+    acting = Acting("sync", "by key")
     acting.client.journal.fail_next = [IndefiniteError("no answer", "OUTCOME_UNKNOWN")] * 2
     task = acting.handle(lambda: acting.acts.append(1) or len(acting.acts))  # type: ignore[func-returns-value]
     await acting.run(lambda: task.state == "completed")
@@ -271,7 +252,7 @@ class Receipt:
 
 
 async def test_outcomes_have_the_type_that_the_function_declares(form: str) -> None:
-    acting = Acting(form, "by key", "journal")
+    acting = Acting(form, "by key")
 
     def pay(number: int) -> Receipt:
         acting.acts.append(number)
@@ -305,16 +286,16 @@ async def test_once_needs_a_key(given: tuple[Any, ...]) -> None:
     assert task.errors[0][0].startswith("TypeError: once")
 
 
-# ---- what the ledger has when the journal comes
+# ---- what an earlier holder has left in the ledger
 
 
 def left_in_the_ledger(client: FakeClient, **entry: Any) -> None:
     value = {"attempt": 1, "fencing_token": 1, **entry}
-    client.kv.entries["agentnode/effects/t1/mail"] = FakeKeyValue(json.dumps(value).encode(), 1)
+    client.kv.entries["agentnode/effects/t1/mail"] = FakeKeyValue(json.dumps(value).encode())
 
 
 async def test_an_outcome_in_the_ledger_moves_to_the_journal(how: str) -> None:
-    acting = Acting("sync", how, "journal")
+    acting = Acting("sync", how)
     left_in_the_ledger(acting.client, state="done", json="sent")
     task = acting.handle(lambda: acting.acts.append(1))
     task.claim = task.claim._replace(fencing_token=1, attempt=1)
@@ -325,7 +306,7 @@ async def test_an_outcome_in_the_ledger_moves_to_the_journal(how: str) -> None:
 
 
 async def test_an_unfinished_effect_in_the_ledger_is_told_of_and_stays() -> None:
-    acting = Acting("sync", "by name", "journal")
+    acting = Acting("sync", "by name")
     left_in_the_ledger(acting.client, state="intent")
     task = acting.handle(lambda: acting.acts.append(1))
     task.claim = task.claim._replace(fencing_token=1, attempt=1)
@@ -335,8 +316,28 @@ async def test_an_unfinished_effect_in_the_ledger_is_told_of_and_stays() -> None
     assert len(acting.client.kv.entries) == 1
 
 
+async def test_an_unfinished_effect_in_the_ledger_runs_again_if_it_is_repeatable() -> None:
+    acting = Acting("sync", "by name")
+    left_in_the_ledger(acting.client, state="intent")
+    acting.registry.task("work")(lambda _, ctx: ctx.once("mail", int, repeatable=True))
+    task = acting.client.tasks.add()
+    task.claim = task.claim._replace(fencing_token=1, attempt=1)
+    await acting.run(lambda: task.state == "completed")
+    assert (task.results, acting.client.kv.entries) == ([b"0"], {})
+
+
+async def test_bytes_in_the_ledger_stay_bytes() -> None:
+    acting = Acting("sync", "by name")
+    left_in_the_ledger(acting.client, state="done", base64="AP8=")
+    acting.registry.task("work")(lambda _, ctx: ctx.once("mail", bytes).hex())
+    task = acting.client.tasks.add()
+    task.claim = task.claim._replace(fencing_token=1, attempt=1)
+    await acting.run(lambda: task.state == "completed")
+    assert task.results == [b'"00ff"']
+
+
 async def test_an_effect_that_did_not_happen_leaves_the_ledger() -> None:
-    acting = Acting("async", "by name", "journal")
+    acting = Acting("async", "by name")
     left_in_the_ledger(acting.client, state="none")
     task = acting.handle(lambda: acting.acts.append(1))
     task.claim = task.claim._replace(fencing_token=1, attempt=1)
@@ -346,7 +347,7 @@ async def test_an_effect_that_did_not_happen_leaves_the_ledger() -> None:
 
 
 async def test_the_first_attempt_does_not_look_into_the_ledger() -> None:
-    acting = Acting("sync", "by key", "journal")
+    acting = Acting("sync", "by key")
     left_in_the_ledger(acting.client, state="done", json="of another cluster")
     task = acting.handle(lambda: 5)
     await acting.run(lambda: task.state == "completed")

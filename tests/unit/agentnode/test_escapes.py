@@ -21,7 +21,7 @@ from agentnode.handler.registry import Registry
 from agentnode.runners.loop import VARIABLE, guarded, new_loop
 from coord.client import TaskState
 from coord.common.pointers import MAX_INLINE_BYTES
-from tests.support.agentnode import FakeClient, FakeTasks, running_worker
+from tests.support.agentnode import FakeClient, running_worker
 from tests.support.waiting import eventually
 
 
@@ -178,8 +178,7 @@ def handled(act: Callable[[], object], form: str) -> Callable[..., Any]:
 @pytest.mark.parametrize("name", list(ESCAPES))
 async def test_an_attempt_ends_whatever_its_handler_does(name: str, form: str) -> None:
     act, expected = ESCAPES[name]
-    registry, client = Registry(), FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    registry, client = Registry(), FakeClient(max_attempts=1)
     registry.task("work")(handled(act, form))
     task = client.tasks.add()
     async with running_worker(client, registry, slots=2, lease_ttl_ms=60_000) as worker:
@@ -205,8 +204,7 @@ async def test_the_largest_result_that_needs_no_upload_is_committed() -> None:
 
 
 async def test_an_exception_from_another_thread_ends_the_attempt() -> None:
-    registry, client = Registry(), FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    registry, client = Registry(), FakeClient(max_attempts=1)
     registry.task("work")(lambda _: dies())
     task = client.tasks.add()
     async with running_worker(client, registry):
@@ -215,8 +213,7 @@ async def test_an_exception_from_another_thread_ends_the_attempt() -> None:
 
 
 async def test_no_thread_to_be_had_fails_the_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    registry, client = Registry(), FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    registry, client = Registry(), FakeClient(max_attempts=1)
     registry.task("work")(lambda _: 1)
     task = client.tasks.add()
     start = threading.Thread.start
@@ -243,8 +240,7 @@ async def test_a_runner_that_raises_fails_the_attempt() -> None:
         async def run(self, *_: object) -> Any:
             raise LookupError("a bug")
 
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     task = client.tasks.add()
     async with running_worker(client, Broken()):
         await eventually(lambda: task.state == "dead")
@@ -252,8 +248,7 @@ async def test_a_runner_that_raises_fails_the_attempt() -> None:
 
 
 async def test_an_outcome_that_cannot_be_sent_fails_the_attempt() -> None:
-    registry, client = Registry(), FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    registry, client = Registry(), FakeClient(max_attempts=1)
     registry.task("work")(lambda _: 1)
     task = client.tasks.add()
 
@@ -299,8 +294,7 @@ async def test_a_handler_that_swallows_everything_is_still_cancelled(form: str) 
 
 
 async def test_an_async_handler_that_cancels_itself_has_failed() -> None:
-    registry, client = Registry(), FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    registry, client = Registry(), FakeClient(max_attempts=1)
 
     @registry.task("work")
     async def work(_: object) -> None:

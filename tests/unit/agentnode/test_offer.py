@@ -14,9 +14,9 @@ from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.runners.command import ExecRunner
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.worker.worker import Worker
-from coord.client import FailedPreconditionError, InvalidArgumentError
+from coord.client import InvalidArgumentError, PermissionDeniedError
 from coord.client.types import TaskState
-from tests.support.agentnode import FakeClient, FakeTasks, config, running_worker, unavailable
+from tests.support.agentnode import FakeClient, config, running_worker, unavailable
 from tests.support.waiting import eventually
 
 
@@ -64,17 +64,17 @@ async def test_the_offer_is_declared_before_the_first_claim(registry: Registry) 
     ]
 
 
-async def test_below_the_level_a_worker_works_without_an_offer(
+async def test_a_worker_whose_offer_is_refused_works_without_one(
     registry: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentnode.worker.offer._REFUSED_S", 0.3)
     client = FakeClient()
-    client.workers.fail_next = [FailedPreconditionError("level 2", "LEVEL_TOO_LOW")]
+    client.workers.fail_next = [PermissionDeniedError("not allowed", "PERMISSION_DENIED")]
     task = client.tasks.add()
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")
         assert client.workers.offers == []
-        await eventually(lambda: client.workers.offers)  # the cluster was raised to the level
+        await eventually(lambda: client.workers.offers)
 
 
 async def test_an_offer_that_cannot_be_ends_the_worker(registry: Registry) -> None:
@@ -125,34 +125,29 @@ async def test_what_a_handler_spends_is_charged_however_it_ends() -> None:
         if fails:
             raise ServiceFault("overloaded", retry_after_ms=5_000)
 
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     done, failed = client.tasks.add(b"false"), client.tasks.add(b"true")
     async with running_worker(client, registry):
         await eventually(lambda: (done.state, failed.state) == ("completed", "dead"))
-    assert done.charges == failed.charges == [{"usd": 7}]
+    assert [one.reports[-1].replayed for one in (done, failed)] == [{"usd": 7}] * 2
     assert (done.faults, failed.faults) == (0, 1)
     ((error, retryable, after_ms),) = failed.errors
     assert (error.splitlines()[0], retryable, after_ms) == ("ServiceFault: overloaded", True, 5_000)
 
 
-async def test_below_the_level_only_the_outcome_counts() -> None:
+async def test_a_failure_whose_details_are_refused_is_reported_without_them() -> None:
     registry = Registry()
 
     @registry.task()
-    def spend(fails: bool, ctx: TaskContext) -> None:
-        ctx.charge("usd", 3)
-        if fails:
-            raise ServiceFault
+    def call_api(_: object) -> None:
+        raise ServiceFault
 
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
-    too_low = FailedPreconditionError("level 2", "LEVEL_TOO_LOW")
-    client.tasks.fail_next = {"complete": [too_low], "fail": [too_low]}
-    done, failed = client.tasks.add(b"false"), client.tasks.add(b"true")
+    client = FakeClient(max_attempts=1)
+    client.tasks.fail_next = {"fail": [InvalidArgumentError("refused", "INVALID_ARGUMENT")]}
+    failed = client.tasks.add()
     async with running_worker(client, registry):
-        await eventually(lambda: (done.state, failed.state) == ("completed", "dead"))
-    assert done.charges == failed.charges == [None]
+        await eventually(lambda: failed.state == "dead")
+    assert failed.faults == 0
     assert failed.errors[0][0].startswith("ServiceFault")
 
 
@@ -170,19 +165,18 @@ async def test_only_whole_amounts_are_charged(amount: Any, error: type[Exception
     task = client.tasks.add()
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")
-    assert task.charges == [None]
+    assert task.reports == []
 
 
 async def test_a_command_spends_and_meets_a_fault() -> None:
     script = """import sys
 print('@agentnode {"charge": {"usd": 2}}', file=sys.stderr)
 sys.exit(69)"""
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     task = client.tasks.add()
     async with running_worker(client, ExecRunner([sys.executable, "-c", script], types=["t"])):
         await eventually(lambda: task.state == "dead")
-    assert (task.charges, task.faults) == ([{"usd": 2}], 1)
+    assert (task.reports[-1].replayed, task.faults) == ({"usd": 2}, 1)
     assert client.workers.offers[0]["types"] == ("t",)
 
 

@@ -2,14 +2,11 @@
 
 import runpy
 import textwrap
-from functools import partial
 
 import pytest
 
 from agentnode.offline.text import check_json, check_text
 from coord.client import TaskState
-from coord.node.runtime.driver import Driver
-from coord.testing import LocalCluster
 from tests.support.offline import checked
 
 PRELUDE = """
@@ -166,12 +163,3 @@ async def tidy() -> None: ...
     assert subscription.startswith(f"{file}:")
     assert subscription.endswith("Pass subscription='bill@shop' to @agent.subscribe")
     assert schedule.endswith("Pass name='sweep' to @agent.schedule")
-
-
-async def test_a_strict_agent_fails_the_check_below_its_feature_level(tmp_path, monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=10))
-    async with LocalCluster() as cluster:
-        await cluster.client.tasks.submit("default", type="child")
-        report = await checked(cluster.client, load(tmp_path, "pass", strict=True)[0]["agent"])
-    assert not report.is_safe
-    assert "coord cluster level raise" in report.errors[0]

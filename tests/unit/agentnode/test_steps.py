@@ -189,16 +189,6 @@ async def test_whoever_has_lost_the_task_records_nothing(stepping: Stepping) -> 
     assert stepping.client.journal.entries == {"t1": []}
 
 
-async def test_below_level_4_there_are_no_steps(stepping: Stepping) -> None:
-    stepping.client.journal.is_old = True
-
-    async def body(step: Step, attempt: int) -> Any:
-        return await step(int)
-
-    task = await stepping.run(body, end="dead")
-    assert "journals need level 4" in task.errors[0][0]
-
-
 async def test_the_same_key_twice_at_once_raises() -> None:
     client, registry = FakeClient(), Registry()
     task = client.tasks.add()

@@ -11,7 +11,7 @@ import structlog
 from agentnode.handler.registry import Registry
 from agentnode.runners.in_process import RegistryRunner
 from agentnode.worker.worker import Worker
-from tests.support.agentnode import FakeClient, FakeTasks, config, running_worker
+from tests.support.agentnode import FakeClient, config, running_worker
 from tests.support.waiting import eventually
 
 
@@ -34,8 +34,7 @@ def registry(ended: threading.Event) -> Registry:
 async def test_a_slot_that_hangs_is_reported_with_its_task_until_it_is_free(
     registry: Registry, ended: threading.Event
 ) -> None:
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     first = client.tasks.add(attempt_timeout_ms=30)
     with structlog.testing.capture_logs() as logs:
         async with running_worker(client, registry, slots=2, cancel_grace_ms=10):
@@ -52,8 +51,7 @@ async def test_a_slot_that_hangs_is_reported_with_its_task_until_it_is_free(
 async def test_a_worker_whose_slots_all_hang_ends_to_be_started_again(
     registry: Registry, ended: threading.Event
 ) -> None:
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     settings = config(slots=2, cancel_grace_ms=10, restart_stuck_after_ms=100)
     worker = Worker(client, RegistryRunner(registry), settings)
     running = asyncio.ensure_future(worker.run())
@@ -70,8 +68,7 @@ async def test_a_worker_whose_slots_all_hang_ends_to_be_started_again(
 async def test_a_slot_that_is_free_in_time_calls_the_restart_off(
     registry: Registry, ended: threading.Event
 ) -> None:
-    client = FakeClient()
-    client.tasks = FakeTasks(max_attempts=1)
+    client = FakeClient(max_attempts=1)
     client.tasks.add(attempt_timeout_ms=30)
     async with running_worker(
         client, registry, slots=1, cancel_grace_ms=10, restart_stuck_after_ms=60_000

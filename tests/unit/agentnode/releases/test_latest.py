@@ -3,7 +3,6 @@
 import asyncio
 import json
 from contextlib import AsyncExitStack, nullcontext
-from functools import partial
 from types import FunctionType
 from unittest import mock
 
@@ -15,7 +14,6 @@ from coord.client import Client, CoordError, PermissionDeniedError, UnavailableE
 from coord.client.bulk import bulk
 from coord.client.diagnosis.latest import retry_latest
 from coord.core.deployments import commands, moving, state
-from coord.node.rpc.server import Driver
 from coord.security.credentials import Credentials
 from coord.testing import LocalCluster
 from tests.support.pages import Shell
@@ -174,18 +172,6 @@ async def test_a_called_child_that_still_runs_moves_only_once_it_has_failed(site
     assert await site.outcome(task) == [["bad", "good"], "good"]
 
 
-async def test_a_node_of_the_previous_release_refuses_the_move(site, monkeypatch):
-    task, move = await failed(site), site.client.deployments._move
-
-    def ignoring_park(timeout_ms, park, **fields):
-        return move(timeout_ms, **fields)
-
-    monkeypatch.setattr(site.client.deployments, "_move", ignoring_park)
-    with pytest.raises(CoordError, match="needs feature level 13"):
-        await retry_latest(site.client, task)
-    assert await standing(site, task) == ("DEAD", site.old)
-
-
 async def test_a_cleanup_gets_the_fix(site):
     await failed(site, "tidy")
     await site.run(f"coord task retry {await only(site, 'order')} --latest")
@@ -321,22 +307,6 @@ async def test_a_bulk_retry_moves_only_what_matches(site, monkeypatch):
     assert (done["changed"], done["skipped"]) == (5, 0)
     assert [await site.outcome(one) for one in tasks] == [["bad", "good", "good"]] * 5
     assert await standing(site, other) == ("DEAD", old)
-
-
-async def test_a_cluster_below_level_13_refuses_and_names_the_move(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=12))
-    async with LocalCluster() as cluster:
-        site = Site(cluster, pins=True)
-        task = await failed(site)
-        with pytest.raises(
-            CoordError, match=f"level 13.* move {site.old} {site.new} --task {task}"
-        ):
-            await retry_latest(site.client, task)
-        assert await standing(site, task) == ("DEAD", site.old)
-        await site.client.cluster.raise_level()
-        await retry_latest(site.client, task)
-        await site.wait()
-        assert await site.outcome(task) == ["bad", "good"]
 
 
 @pytest.mark.parametrize(

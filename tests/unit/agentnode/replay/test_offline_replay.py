@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 
 import pytest
 
@@ -16,7 +15,6 @@ from coord.node.history.pages import PageReader, Wanted
 from coord.node.history.search import LAST, find_task, find_turn, list_runs
 from coord.node.history.store import Store
 from coord.node.history.terms import Filter
-from coord.node.rpc.server import Driver
 from coord.testing import LocalCluster
 from tests.support import exported_app
 from tests.support.offline import checked, replayed, verdicts
@@ -520,8 +518,7 @@ async def test_the_order_of_a_set_is_no_difference(cluster, kind, shown):
             assert expected in await replayed(cluster.client, agent, task.task_id, back)
 
 
-async def test_check_and_replay_before_and_after_an_upgrade(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
+async def test_check_and_replay_before_and_after_a_run_has_finished():
     async with LocalCluster() as cluster:
         client, new = cluster.client, release(prompt)[0]
         old, task = await started(cluster, original, record_inputs=True)
@@ -535,9 +532,7 @@ async def test_check_and_replay_before_and_after_an_upgrade(monkeypatch):
             await client.mailboxes.send("cart/ada", "tea")
             await cluster.advance(5)
         await cluster.advance(hours=2)
-        for level in 8, 9:
-            await client.cluster.raise_level(level)
-            assert "the recorded result" in await replayed(client, old, task.task_id)
-            assert "other arguments" in await replayed(client, new, task.task_id)
-            assert await verdicts(client, cart(str)) == {"continue": 1}
-            assert await verdicts(client, cart(int)) == {"parked": 1}
+        assert "the recorded result" in await replayed(client, old, task.task_id)
+        assert "other arguments" in await replayed(client, new, task.task_id)
+        assert await verdicts(client, cart(str)) == {"continue": 1}
+        assert await verdicts(client, cart(int)) == {"parked": 1}

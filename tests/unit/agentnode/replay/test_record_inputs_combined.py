@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context
 from coord.client import Client, NotFoundError, PermissionDeniedError
 from coord.client.runs.input_reading import read_inputs
-from coord.node.rpc.server import Driver
 from tests.support.blobs import checked_state
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
@@ -139,15 +137,3 @@ async def test_erasure_removes_the_inputs_of_waiting_and_finished_runs() -> None
         for handle in handles:
             with pytest.raises(NotFoundError):
                 await read_inputs(cluster.client, handle.task_id)
-
-
-async def test_a_run_begins_to_record_after_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=8))
-    async with checked_cluster() as cluster:
-        cluster.work(agent)
-        handle = await talk.submit(2, 500, True)
-        await cluster.advance(60)
-        await cluster.client.cluster.raise_level(9)
-        await cluster.client.tasks.signal(handle.task_id, "next")
-        await handle.result()
-        assert await recorded(cluster, handle.task_id) == [{"prompt": noise(1)}]

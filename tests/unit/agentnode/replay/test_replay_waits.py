@@ -8,8 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
 from coord.client import TaskFailedError, TaskState
-from coord.node.runtime.level_keeper import LevelKeeper
-from coord.testing import LocalCluster, crash_everywhere
+from coord.testing import crash_everywhere
 
 
 async def started(cluster, body, **options):
@@ -218,24 +217,13 @@ async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
     assert (await handle.result(), ran) == (["yes", "asked"], [1])
 
 
-def founding_at(level, init=LevelKeeper.__init__):
-    return lambda *args: init(*args[:-1], level)
+async def test_in_a_direct_call_the_waits_of_a_gather_end_without_any_delay():
+    @Agent().task()
+    async def work(ctx: Context) -> list:
+        calls = ctx.sleep(7_200_000), ctx.step(str, 1), ctx.sleep(3_600_000)
+        return await asyncio.gather(*calls)
 
-
-async def test_below_level_8_the_waits_of_a_gather_end_one_after_the_other(monkeypatch):
-    monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.__init__", founding_at(7))
-    async with LocalCluster() as cluster:
-
-        async def body(ctx):
-            await ctx.sleep(-1)
-            calls = ctx.wait("a"), ctx.step(str, 1), ctx.sleep(5_000), ctx.wait("b")
-            return [*await asyncio.gather(*calls), ctx._held.claim.feature_level]
-
-        handle = await started(cluster, body)
-        await cluster.advance(10)
-        await handle.signal("b", "b")
-        await handle.signal("a", "a")
-        assert await handle.result() == ["a", "1", None, "b", 0]
+    assert await asyncio.wait_for(work(), 30) == [None, "1", None]
 
 
 async def test_a_branch_that_outlives_the_handler_cannot_suspend_the_task(cluster):

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import pytest
 
 from agentnode import Agent, Context, Retry
-from coord.client import CoordError
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.pages import Shell
 
@@ -52,17 +51,14 @@ async def approved_runs(cluster, app, count):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("level", [8, 9])
-async def test_a_running_worker_with_the_old_configuration_continues(level, monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", level)
+async def test_a_running_worker_with_the_old_configuration_continues():
     old, new = release("old"), release("new")
     async with checked_cluster() as cluster:
         client = cluster.client
-        await client.cluster.raise_level(level)
         async with cluster.work(old.agent):
             run = await old.refund.submit()
             await cluster.advance(1)
-        (foreign,) = await approved_runs(cluster, release("other"), 1)
+        await approved_runs(cluster, release("other"), 1)
         cluster.work(old.agent)
         await cluster.advance(1)
         (survivor,) = await client.workers.list()
@@ -74,9 +70,6 @@ async def test_a_running_worker_with_the_old_configuration_continues(level, monk
         assert (await client.tasks.explain(run.task_id)).reasons == ("PARKED",)
         await client.workers.resume(survivor.session_id)
         assert await run.result() == "old draft"
-        if level == 8:
-            with pytest.raises(CoordError, match="level 9"):
-                await client.tasks.resolve(foreign.task_id, keep=True)
 
 
 @pytest.mark.slow

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days
 from coord.client import FailedPreconditionError, TaskFailedError, TaskState
-from coord.node.rpc.server import Driver
 from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
@@ -150,15 +148,6 @@ async def test_a_refund_outside_an_except_block_counts_too(cluster, reaction):
     await cluster.client.tasks.retry(run.task_id)
     await cluster.advance(60)
     assert sorted(ledger) == ["bill other", "bill ship", "next", "other", "ship"]
-
-
-async def test_nor_is_one_that_failed_at_level_9(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=9))
-    async with checked_cluster() as cluster:
-        cluster.work(agent)
-        run = await dead_order(cluster, "effect")
-        await cluster.client.cluster.raise_level(10)
-        await check_stays_dead(cluster, run)
 
 
 @pytest.mark.slow

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Result, wait_for
 from agentnode.handler.workflow_input import Payload
 from coord.client import PayloadForm
-from coord.node.runtime.driver import Driver
 from coord.pb import workflow_pb2 as pb
 from coord.testing import LocalCluster
 from coord.workflow.digest import digest_of
@@ -84,24 +82,6 @@ async def test_the_form_is_in_no_digest():
     assert released.nodes[0].task.task.payload_form == PayloadForm.SINGLE
     released.nodes[0].task.task.ClearField("payload_form")
     assert digest_of(released) == bundle.digest
-
-
-async def test_level_7_ignores_the_form(monkeypatch):
-    monkeypatch.setattr("coord.node.rpc.server.Driver", partial(Driver, founding_level=7))
-    agent, tag, _, _, spawning = deployment(new=False)
-
-    @agent.workflow()
-    def flow():
-        return spawning.node("b").after(tag.node("a"))
-
-    async with LocalCluster() as cluster, agent.connect(cluster.client):
-        cluster.work(agent)
-        started = await flow.start()
-        await started.signal("go")
-        await started.result()
-        assert await (await tag.submit("c")).result() == ["c", " "]
-        tasks = await cluster.client.tasks.list("default")
-    assert [task.spec.payload_form for task in tasks] == [PayloadForm.UNSPECIFIED] * 4
 
 
 def call(function, given):

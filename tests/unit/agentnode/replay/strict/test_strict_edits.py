@@ -10,9 +10,7 @@ import pytest
 
 from agentnode import Agent, ApprovalRejectedError, hours
 from coord.client.diagnosis.stalls import with_stall
-from coord.node.rpc.server import Driver
-from coord.testing import LocalCluster
-from tests.support.strict import App, act, charge, check, slowly, world, write
+from tests.support.strict import act, charge, check, slowly, world, write
 
 
 async def post(ctx, prompt):
@@ -398,7 +396,9 @@ async def test_a_run_keeps_the_rules_that_it_began_with(app, began_strict):
 
 
 @pytest.mark.parametrize("first", ["write a", "once a", "sleep 1", "charge"])
-async def test_an_older_worker_never_gets_a_strict_run(app, first, monkeypatch):
+async def test_a_worker_with_a_lower_journal_format_never_gets_a_strict_run(
+    app, first, monkeypatch
+):
     async def one_call(ctx):
         await (ctx.step(charge) if first == "charge" else calls(ctx, first))
         raise OSError
@@ -409,7 +409,7 @@ async def test_an_older_worker_never_gets_a_strict_run(app, first, monkeypatch):
     await (app.cluster.advance(hours=2) if first == "sleep 1" else app.retry())
     monkeypatch.setattr("coord.client.tasks.claims.JOURNAL_FORMAT", 3)
     assert not await app.tasks.claim(["default"], wait_ms=1_000)
-    assert "a worker of 0.6.0 or later" in (await app.tasks.explain(app.task.task_id)).summary
+    assert "journal_format 4 or more" in (await app.tasks.explain(app.task.task_id)).summary
 
 
 def test_strict_conflicts_with_rerun():
@@ -510,18 +510,3 @@ async def test_the_value_of_an_enum_member_is_data(app):
     await app.deploy(ask, "mini")
     await app.signal()
     assert "another value for its argument 'prompt'" in await app.parked()
-
-
-async def test_a_strict_task_waits_for_feature_level_11(monkeypatch):
-    monkeypatch.setattr(
-        "coord.node.rpc.server.Driver", functools.partial(Driver, founding_level=10)
-    )
-    world.__init__()
-    async with LocalCluster() as cluster:
-        app = App(cluster)
-        await app.deploy(calls, "write a", seconds=5)
-        assert "needs feature level 11" in str(await app.tasks.explain(app.task.task_id))
-        assert world.ledger == []
-        await cluster.client.cluster.raise_level(11)
-        await app.signal()
-        assert world.ledger == ["write a"]
