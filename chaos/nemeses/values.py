@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import os
 import shutil
-import sqlite3
 from collections.abc import Mapping
 from pathlib import Path
 from typing import ClassVar
@@ -24,12 +23,6 @@ from coord.storage.wal import OsFileSystem
 GARBAGE = "chaos-garbage"
 LEADS_WITHIN_S = 5.0
 DIES_WITHIN_S = 5.0
-# Each hits every other row, and leaves the checksums as they were.
-DAMAGE = {
-    "lost": "DELETE FROM stored",
-    "torn": "UPDATE stored SET value = substr(value, 1, length(value) / 2)",
-    "changed": "UPDATE stored SET value = zeroblob(length(value))",
-}
 
 
 class ValueDamage(Nemesis):
@@ -40,7 +33,7 @@ class ValueDamage(Nemesis):
     """
 
     name: ClassVar[str] = "value-damage"
-    variants: ClassVar[tuple[str, ...]] = (*DAMAGE, "truncated", "deleted")
+    variants: ClassVar[tuple[str, ...]] = ("lost", "torn", "changed", "truncated", "deleted")
     often: ClassVar[tuple[str, ...]] = variants
     settings: ClassVar[Mapping[str, Setting]] = Snapshots.settings
 
@@ -66,8 +59,6 @@ class ValueDamage(Nemesis):
             return
         for path in directory.glob("*.values"):
             self._damage_segment(Segment(OsFileSystem(), str(directory), number_of(path.name) or 0))
-        if (path := directory / "values.db").exists():
-            self._damage_database(path)
 
     def _damage_segment(self, segment: Segment) -> None:
         entries = segment.load()
@@ -83,18 +74,6 @@ class ValueDamage(Nemesis):
                         file.overwrite(number * ENTRY_BYTES, bytes(ENTRY_BYTES))
                     else:
                         file.overwrite(offset + kept, bytes(length - kept))
-
-    def _damage_database(self, path: Path) -> None:
-        if self.variant == "truncated":
-            os.truncate(path, path.stat().st_size // 2)
-        else:
-            # The file may still be damaged from the last time.
-            with (
-                contextlib.closing(sqlite3.connect(path)) as db,
-                contextlib.suppress(sqlite3.Error),
-            ):
-                db.execute(f"{DAMAGE[self.variant]} WHERE rowid % 2 = 0")
-                db.commit()
 
     async def _make_leader(self, node_id: str) -> None:
         async with self.cluster.client("nemesis", use_session=False) as client:

@@ -54,7 +54,6 @@ from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.security.node_files import CertificateError
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.store import BackupStore
-from coord.storage.values.node_store import NodeStore, OpenValues
 from coord.storage.wal.errors import StorageError
 from coord.storage.wal.filesystem import FileSystem, OsFileSystem
 
@@ -84,7 +83,6 @@ class Hardware:
     monotonic_ns: Callable[[], int] = time.monotonic_ns
     wall_ns: Callable[[], int] = time.time_ns
     lease_clock: Callable[[], float] = seconds_passed  # for the leader lease and stale reads
-    open_values: OpenValues = NodeStore
     backup_store: Callable[[ServerConfig], BackupStore] = store_of
 
 
@@ -300,7 +298,6 @@ class Node:
             _replication_config(config),
             machine,
             fs=own.fs,
-            open_values=own.open_values,
             clock=lambda: own.monotonic_ns() / 1e9,
             lease_clock=own.lease_clock,
             wall=lambda: own.wall_ns() / 1e9,

@@ -12,7 +12,6 @@ from coord.replication.election import ElectionTimes
 from coord.replication.engine.evicted import can_evict
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicaSettings
-from coord.storage.values import node_store
 from coord.storage.values.errors import ValueUnavailableError
 from coord.storage.values.front import Values
 from coord.storage.values.node_store import NodeStore
@@ -30,12 +29,8 @@ VALUES = [value_of(number) for number in range(30)]
 KEYS = [key_of(value) for value in VALUES]
 
 
-@pytest.fixture(params=["database", pytest.param("segments", marks=pytest.mark.slow)])
-async def cluster(
-    tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
-) -> AsyncIterator[RealCluster]:
-    if request.param == "segments":  # this machine has no feature levels
-        monkeypatch.setattr(node_store, "SEGMENTS_LEVEL", 0)
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[RealCluster]:
     async with RealCluster(tmp_path, settings=SETTINGS, machine=ValueMachine) as running:
         yield running
         assert not running.failures
@@ -66,14 +61,14 @@ def stored(directory: Path) -> list[bytes | None]:
     fs = ReadOnlyFileSystem()
     with (
         closing(DataDirectory.inspect(str(directory), fs)) as inspected,
-        closing(NodeStore(fs, inspected, read_only=True)) as store,
+        closing(NodeStore(fs, inspected)) as store,
     ):
         return store.read(KEYS)
 
 
 def file_of_values(directory: Path) -> Path:
-    """Return the database, or the newest segment."""
-    return max([*directory.glob("values/values.db"), *directory.glob("values/*.values")])
+    """Return the newest segment."""
+    return max(directory.glob("values/*.values"))
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.sessions.commands import CloseSession
 from coord.core.sessions.state import Session
 from coord.embedded.directory import DATA, api_socket
@@ -55,6 +55,7 @@ _REPLICATION: Final = ReplicationConfig(
         keep_entries=1,
         state_check_s=0,
         highest_level=HIGHEST_LEVEL,
+        lowest_level=LOWEST_LEVEL,
     ),
 )
 

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
-from coord.core.base.levels import SEGMENTS_LEVEL
 from coord.core.base.table import SnapshotFormatError
 from coord.core.base.values import Ref
 from coord.core.cluster.hold import RESTORED
@@ -30,7 +29,6 @@ from coord.replication.membership import encode_members
 from coord.replication.port import Member
 from coord.storage.values.port import ValueStore
 from coord.storage.values.segments.store import SegmentStore
-from coord.storage.values.sqlite import SqliteStore
 from coord.storage.wal import (
     FileSystem,
     Identity,
@@ -43,7 +41,7 @@ from coord.storage.wal import (
     VoteFile,
     WriteAheadLog,
 )
-from coord.storage.wal.datadir import SEGMENTS_FORMAT, write_identity
+from coord.storage.wal.datadir import write_identity
 
 # The log of an empty node has entry 1, so it would not be sent a snapshot at that index.
 _INDEX: Final = 2
@@ -92,12 +90,8 @@ def write_seed(
     writer = SnapshotStore(fs, f"{path}/snapshots").begin(meta)
     identity = Identity(target.cluster_id, target.node_id, wall_ms, True)
     try:
-        origin, refs, level = _copy_state(source, target, writer)
-        if level >= SEGMENTS_LEVEL:
-            identity = replace(identity, format=SEGMENTS_FORMAT)
-            _copy_values(source.values(refs), SegmentStore(fs, f"{path}/values"))
-        else:  # an older build may run the restored cluster
-            _copy_values(source.values(refs), SqliteStore(f"{path}/values"))
+        origin, refs = _copy_state(source, target, writer)
+        _copy_values(source.values(refs), SegmentStore(fs, f"{path}/values"))
         writer.commit()
     finally:
         writer.abort()
@@ -106,11 +100,8 @@ def write_seed(
     write_identity(fs, str(path), identity)
 
 
-def _copy_state(
-    source: Source, target: Target, writer: SnapshotWriter
-) -> tuple[str, set[Ref], int]:
-    """Copy the snapshot and check its rows. Return its hash, references and feature level."""
-    level = 0
+def _copy_state(source: Source, target: Target, writer: SnapshotWriter) -> tuple[str, set[Ref]]:
+    """Copy the snapshot and check its rows. Return its hash and its references."""
     refs: set[Ref] = set()
     origin = hashlib.sha256()
 
@@ -131,7 +122,7 @@ def _copy_state(
                     "upgrade coord to restore it"
                 )
             if name == META:
-                level = Machine.from_rows([(name, row)]).state.level
+                Machine.from_rows([(name, row)])  # refuses a newer format
             if name == state.settings.name and row[:1] == (GUARDED,) and not target.secured:
                 raise RecoveryError(
                     f"the cluster in {source.name} has access control, so no client could use it "
@@ -139,7 +130,7 @@ def _copy_state(
                 )
     except (CodecError, SnapshotFormatError) as error:
         raise RecoveryError(f"{source.name} is damaged: {error}; use another backup") from error
-    return origin.hexdigest()[:32], refs, level
+    return origin.hexdigest()[:32], refs
 
 
 def _copy_values(values: Iterable[tuple[bytes, bytes]], store: ValueStore) -> None:

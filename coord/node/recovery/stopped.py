@@ -181,7 +181,7 @@ def _load(
         was_voting=vote.join_state.standing is Standing.VOTES,
         dropped_entries=len(log.entries) - len(kept),
         logged_runs=runs,
-        _store=NodeStore(fs, directory, read_only=True),
+        _store=NodeStore(fs, directory),
         _logged_values=values,
     )
 

@@ -47,7 +47,7 @@ from coord.replication.raft.snapshots.wiping import Wipe
 from coord.replication.raft.vitals.exchange import Vitals
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, StoreThread
-from coord.storage.values.node_store import NodeStore, OpenValues
+from coord.storage.values.node_store import NodeStore, check_space_for_upgrade
 from coord.storage.values.port import ValueStore
 from coord.storage.wal import FileSystem, OsFileSystem, SnapshotStore
 
@@ -71,7 +71,6 @@ class PySyncObjReplicator:
         lease_clock: Callable[[], float] = seconds_passed,
         wall: Callable[[], float] = time.time,
         security: PeerSecurity | None = None,
-        open_values: OpenValues = NodeStore,
     ) -> None:
         self._config = config
         self._machine = machine
@@ -95,7 +94,6 @@ class PySyncObjReplicator:
         self._log_storage: LogStorage | None = None
         self._snapshot_thread: StoreThread[SnapshotStore] | None = None
         self._values = machine.values if isinstance(machine, KeepsValues) else None
-        self._open_values = open_values
         self._value_store: ValueStore | None = None
         self._value_thread: StoreThread[ValueStore] | None = None
         self._links: PeerLinks | None = None
@@ -154,6 +152,9 @@ class PySyncObjReplicator:
         if storage.boot.snapshot is not None:
             await load_in_thread(self._machine, storage.snapshots, storage.boot.snapshot)
         check_own_level(self._levels)
+        if self._levels.in_force < self._config.replica.lowest_level:
+            size = storage.boot.snapshot_bytes
+            await asyncio.to_thread(check_space_for_upgrade, storage.directory, size)
         return storage
 
     def _open(self) -> OpenStorage:
@@ -172,7 +173,7 @@ class PySyncObjReplicator:
         )
         if self._values is not None:
             try:
-                self._value_store = self._open_values(
+                self._value_store = NodeStore(
                     self._fs, storage.directory, lambda: self._levels.in_force
                 )
             except BaseException:

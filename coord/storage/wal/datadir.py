@@ -36,8 +36,8 @@ from coord.storage.wal.io import (
     sync_directory,
 )
 
-FORMAT_VERSION = 1
-SEGMENTS_FORMAT = 2  # values/ may contain segments
+FIRST_FORMAT = 1  # values/ has no segments
+SEGMENTS_FORMAT = 2
 LOCK_NAME = "LOCK"
 COPIED_NAME = "copied"
 RESTORING_NAME = "RESTORING"
@@ -54,7 +54,7 @@ class Identity:
     node_id: str
     created_wall_ms: int
     initialized: bool = False
-    format: int = FORMAT_VERSION
+    format: int = SEGMENTS_FORMAT
 
 
 class DataDirectory:
@@ -170,7 +170,9 @@ class DataDirectory:
 
     def mark_segments(self) -> None:
         """Durably raise the format, so that a build that cannot read segments refuses the
-        directory. Raises DiskFullError, SyncFailedError, DataDirectoryLostError."""
+        directory. Idempotent. Raises DiskFullError, SyncFailedError, DataDirectoryLostError."""
+        if self.has_segments:
+            return
         self.check_locked()
         identity = replace(self.identity, format=SEGMENTS_FORMAT)
         write_identity(self._fs, self.path, identity)
@@ -293,7 +295,7 @@ def _decode(path: str, data: bytes) -> Identity:
         raise StorageDamagedError(path, 0, "it is corrupt") from error
     if not intact:
         raise StorageDamagedError(path, 0, "checksum mismatch")
-    if not FORMAT_VERSION <= found <= SEGMENTS_FORMAT:
+    if not FIRST_FORMAT <= found <= SEGMENTS_FORMAT:
         raise DataDirectoryError(
             f"{path} has format {found}, but this build supports {SEGMENTS_FORMAT}; run the "
             "version that wrote it, or a newer one"

@@ -79,7 +79,7 @@ def test_restore_explains_the_hold_and_never_overwrites(world: World) -> None:
     file = world.backup(level=7, state_unix_ms=1 << 44)
     done = world.coord("backup", "restore", file)
     assert done.returncode == 0
-    for words in ("on hold", "could repeat", "are valid again", "from 7 to 8", "clock is behind"):
+    for words in ("on hold", "could repeat", "are valid again", "from 7 to 14", "clock is behind"):
         assert words in said(done)
     assert "restore the same file on n2, n3" in said(done)
     world.assert_restored()
@@ -98,17 +98,6 @@ def test_restore_ignores_what_a_file_server_adds(world: World) -> None:
     restore_file(world.backup(), None, world.target)
     world.assert_restored()
     assert (world.data / ".snapshot" / "IDENTITY").read_text() == "of last night"
-
-
-@pytest.mark.parametrize(("level", "file", "form"), [(9, "values.db", 1), (10, "*.values", 2)])
-def test_restore_stores_values_as_the_builds_of_its_level_read_them(
-    world: World, level: int, file: str, form: int
-) -> None:
-    world.machine.state.ctx.level = level
-    restore_file(world.backup(), None, world.target)
-    world.assert_restored()
-    assert len(list(world.data.glob(f"values/{file}"))) == 1
-    assert json.loads((world.data / "IDENTITY").read_text())["format"] == form
 
 
 def test_restore_of_an_encrypted_backup_as_json(world: World) -> None:

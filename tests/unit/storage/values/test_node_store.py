@@ -12,14 +12,17 @@ from types import SimpleNamespace
 import pytest
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
-from coord.core.base.levels import SEGMENTS_LEVEL
+from coord.core.base.levels import LOWEST_LEVEL
 from coord.storage.values import node_store, sqlite
 from coord.storage.values.errors import StoreReplacedError
-from coord.storage.values.node_store import NodeStore
+from coord.storage.values.node_store import NodeStore, check_space_for_upgrade
 from coord.storage.wal import DataDirectory, DataDirectoryLostError, FileSystem, OsFileSystem
+from coord.storage.wal.datadir import FIRST_FORMAT, Identity, write_identity
+from coord.storage.wal.errors import DataDirectoryError
 from coord.storage.wal.read_only import ReadOnlyFileSystem
 from tests.support.disk_nodes import files_in
 from tests.support.segment_trials import values
+from tests.support.sqlite_values import PAGE_BYTES, write_old_directory
 
 OLD, NEW = values(range(100), 300), values(range(100, 110), 300)
 KEYS = list(OLD)
@@ -27,7 +30,7 @@ KEYS = list(OLD)
 
 @contextmanager
 def opened(
-    path: Path, level: int = SEGMENTS_LEVEL, fs: FileSystem | None = None
+    path: Path, level: int = LOWEST_LEVEL, fs: FileSystem | None = None
 ) -> Iterator[NodeStore]:
     fs = fs or OsFileSystem()
     with (
@@ -50,30 +53,51 @@ def held(store: NodeStore) -> dict[bytes, bytes | None]:
 
 @pytest.fixture
 def data(tmp_path: Path) -> Path:
-    with opened(tmp_path / "data", SEGMENTS_LEVEL - 1) as store:
-        store.write(OLD)
+    write_old_directory(tmp_path / "a ?#% b", OLD)
+    return tmp_path / "a ?#% b"
+
+
+def test_nothing_changes_before_the_level_is_raised(data: Path) -> None:
+    with opened(data, LOWEST_LEVEL - 1) as store:
+        before = files_in(data)
+        store.delete(KEYS[:10])
         settle(store)
-    return tmp_path / "data"
-
-
-def test_nothing_changes_its_format_before_the_level_is_raised(data: Path) -> None:
-    assert {path.name for path in data.glob("values/*")} == {"values.db", "values.db-journal"}
+        with pytest.raises(OSError, match="still being copied"):
+            store.rewrite()
+    assert files_in(data) == before
     assert '"format": 1' in (data / "IDENTITY").read_text()
-    with opened(data) as store:
+
+
+def test_the_first_write_raises_the_format(data: Path) -> None:
+    with opened(data, 0) as store:
         store.write(NEW)
     assert '"format": 2' in (data / "IDENTITY").read_text()
 
 
+def test_an_upgrade_needs_space_for_a_copy_of_the_values(data: Path, monkeypatch) -> None:
+    needed = (64 << 20) + ((data / "values/values.db").stat().st_size + (10 << 20)) * 3 // 2
+    with closing(DataDirectory.open(str(data), "c", "n1")) as directory:
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=needed))
+        check_space_for_upgrade(directory, 10 << 20)
+        needed -= 1
+        with pytest.raises(DataDirectoryError, match=r"needs 80 MiB .* only 79 MiB are free"):
+            check_space_for_upgrade(directory, 10 << 20)
+        directory.mark_segments()
+        check_space_for_upgrade(directory, 10 << 20)
+
+
 def test_a_migration_takes_changes_and_restarts_at_every_step(data: Path) -> None:
-    expected, rng = dict(OLD), Random(0)
+    expected, deleted, rng = dict(OLD), [], Random(0)
     for steps in count(1, 6):
-        with opened(data, 0 if steps > 1 else SEGMENTS_LEVEL) as store:  # the format decides
+        with opened(data, 0 if steps > 1 else LOWEST_LEVEL) as store:  # the format decides
+            store.delete(deleted)  # as the garbage collection does after a start
             for number in range(steps):
                 store.maintain(0, complete=True)
                 if number % 5 == 0:
                     store.write(more := values(range(1_000 + number, 1_001 + number)))
                     expected |= more
-                    store.delete([gone := rng.choice(list(expected))])
+                    deleted.append(gone := rng.choice(list(expected)))
+                    store.delete([gone])
                     del expected[gone]
             assert held(store) == expected
             keys = list(expected)
@@ -98,6 +122,8 @@ def test_a_crash_at_any_operation_of_a_migration_loses_nothing(
     for at in count():
         shutil.copytree(original, data, dirs_exist_ok=True)
         disk = SimDisk()
+        disk.mkdir(str(data))
+        write_identity(disk, str(data), Identity("c", "n1", 0, format=FIRST_FORMAT))
         with opened(data, fs=disk) as store, suppress(SimulatedCrash):
             disk.crash_after(at)
             settle(store)
@@ -128,6 +154,14 @@ def test_a_migration_waits_for_space(data: Path, monkeypatch: pytest.MonkeyPatch
     assert not (data / "values/values.db").exists()
 
 
+def test_a_value_that_is_lost_everywhere_does_not_keep_the_database(data: Path) -> None:
+    with opened(data) as store:
+        while store.maintain(0, complete=False):
+            pass
+        assert held(store) == OLD
+    assert not list(data.glob("values/*.db*"))
+
+
 def test_a_read_error_keeps_the_database(data: Path) -> None:
     with opened(data) as store:
         store.maintain(0, complete=True)
@@ -146,13 +180,13 @@ def test_a_damaged_database_is_left_to_the_repair(data: Path) -> None:
     with closing(sqlite3.connect(path)) as db:
         ((page,),) = db.execute("SELECT rootpage FROM sqlite_master WHERE type = 'index'")
     with path.open("r+b") as file:
-        file.seek((page - 1) * 16_384)
+        file.seek((page - 1) * PAGE_BYTES)
         file.write(bytes(100))
     with opened(data) as store:
         with pytest.raises(StoreReplacedError):
             settle(store)
         store.maintain(0, complete=False)
-        assert list(data.glob("values/damaged-*"))
+        assert path.exists()
         store.write(OLD)
         store.delete(KEYS[:1])
         settle(store)
@@ -168,6 +202,7 @@ def test_a_wipe_reaches_the_database_and_the_segments(data: Path, steps: int) ->
         for _ in range(steps):
             store.maintain(0, complete=True)
         store.delete(list(erased))
+        settle(store)
         while store.rewrite():
             store.maintain(1 << 30, complete=True)
         assert held(store) == {key: one for key, one in (OLD | NEW).items() if key not in erased}
@@ -183,7 +218,7 @@ def test_reading_offline_in_the_middle_of_a_migration_changes_nothing(data: Path
     before, fs = files_in(data), ReadOnlyFileSystem()
     with (
         closing(DataDirectory.inspect(str(data), fs)) as directory,
-        closing(NodeStore(fs, directory, read_only=True)) as store,
+        closing(NodeStore(fs, directory)) as store,
     ):
         assert held(store) == OLD | NEW
     assert files_in(data) == before
