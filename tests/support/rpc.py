@@ -148,6 +148,8 @@ async def local_node(
     )
     replicator = server.replicator
     assert isinstance(replicator, LocalReplicator)
+    if follower:  # it gets no log, and so would never reach a level at which it serves
+        server.state_machine.state.ctx.level = level
     port = MemoryPort(server.handlers) if is_virtual() else None
     if port is None:
         await server.start()

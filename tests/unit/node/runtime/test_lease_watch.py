@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coord.common.causes import REPORTED
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.machine import Machine
@@ -11,6 +12,7 @@ from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_view
 from tests.support.core_scenario import CoreScenario
 
@@ -19,7 +21,7 @@ class Node:
     """A state machine, a watch over it, and what the watch has told."""
 
     def __init__(self) -> None:
-        self.machine = Machine()
+        self.machine = new_machine()
         self.watch = LeaseWatch(lambda: self.machine.state)
         self.told: list[Lost | Ending] = []
         self.apply(OpenSession(60_000, b"n"))
@@ -48,7 +50,7 @@ def test_a_lost_lease_is_told_once_and_watched_no_more() -> None:
     node.watch.watch(task_id, token, node.tell)
     assert (node.told, len(node.watch)) == ([], 1)
     node.apply(now_ms=2_000)
-    lost = Lost(task_id, token, TaskState.READY, "no heartbeat for 1000 ms")
+    lost = Lost(task_id, token, TaskState.SCHEDULED, "no heartbeat for 1000 ms", "NO_HEARTBEAT")
     assert (node.told, len(node.watch)) == ([lost], 0)
     node.apply(CancelTask(task_id, ""), now_ms=2_001)
     assert node.told == [lost]
@@ -59,7 +61,7 @@ def test_what_is_lost_already_is_told_at_once() -> None:
     task_id, token = node.claimed()
     node.apply(CancelTask(task_id, "why"))
     node.watch.watch(task_id, token, node.tell)
-    assert node.told == [Lost(task_id, token, TaskState.CANCELLED, "why")]
+    assert node.told == [Lost(task_id, token, TaskState.CANCELLED, "why", REPORTED)]
 
 
 def test_a_claim_that_is_not_applied_here_yet_is_no_loss() -> None:
