@@ -50,11 +50,8 @@ def _recorded_source(record: dict[str, Any]) -> Source | None:
     host = parts.netloc.rpartition("@")[2]
     if parts.scheme == "ssh" and parts.username:
         host = f"{parts.username}@{host}"
-    elif parts.scheme == "file":
-        if not Path(url2pathname(parts.path)).exists():
-            return None
-        if vcs:
-            host = "localhost"  # older versions of pip reject git+file:// without a host
+    elif parts.scheme == "file" and not Path(url2pathname(parts.path)).exists():
+        return None
     url = f"{parts.scheme}://{host}{quote(parts.path, safe='/%+:@')}"
     if vcs:
         url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from coord.cli.exits import CommandError
-from coord.client import Client, PermissionDeniedError, Task, UnimplementedError
+from coord.client import Client, PermissionDeniedError, Task
 
 _TASK_ID: Final = re.compile(r"t[0-9]+")
 _PAGE_TASKS: Final = 1_000
@@ -25,7 +25,7 @@ async def with_task_ids(
     single, several = arguments.get("task_id"), arguments.get("task_ids") or ()
     if keys := {one for one in (single, *several) if one and not _TASK_ID.fullmatch(one)}:
         "".join(keys).encode()  # reject invalid text before searching for it
-        with suppress(PermissionDeniedError, UnimplementedError):
+        with suppress(PermissionDeniedError):
             async with connect() as client:
                 ids = await _search(client, keys)
             if single:

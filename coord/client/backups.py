@@ -20,7 +20,6 @@ from coord.client.transport.errors import (
     NoLeaderError,
     OutcomeUnknownError,
     UnavailableError,
-    UnimplementedError,
     from_rpc_error,
 )
 from coord.client.transport.liveness import NODE_STATUS
@@ -40,10 +39,6 @@ RECORD_BACKUP = ClientMethod(
 
 _SILENCE_S: Final = 60.0
 _RETRY_S: Final = 0.2
-_TOO_OLD: Final = (
-    "the leader or the contacted node runs a release without backups; upgrade it, or stop one node "
-    "and run 'coord backup create DEST --data-dir DIR' with this build"
-)
 
 
 class Backups:
@@ -98,8 +93,6 @@ class Backups:
     ) -> AsyncGenerator[pb.BackupPart]:
         try:
             stream, part = await self._open_current(request, self._core.deadline(timeout_ms))
-        except UnimplementedError as error:
-            raise UnimplementedError(_TOO_OLD, error.reason) from None
         except CoordError as error:
             lacks_quorum = isinstance(error, NoLeaderError | DeadlineError | UnavailableError)
             if max_stale_ms == 0 or not (lacks_quorum or error.reason == "DISK_FULL"):
@@ -109,12 +102,11 @@ class Backups:
                 raise
             request.MergeFrom(pb.CreateBackupRequest(stale=True, max_stale_ms=max_stale_ms))
             stream, part = await _open(survivor, request)
-        node_id, lacks_history = part.manifest.node_id, request.history
+        node_id = part.manifest.node_id
         try:
             yield part
             while not part.digest:
                 yield (part := await _read(stream, _SILENCE_S))
-                lacks_history = lacks_history and not part.history
         except CoordError as error:
             remedy = "" if error.reason == "VALUE_LOST" else "; try again"
             raise BackupError(
@@ -123,11 +115,6 @@ class Backups:
             ) from error
         finally:
             stream.cancel()
-        if lacks_history:
-            raise BackupError(
-                f"node {node_id} runs a release that cannot back up the run history; upgrade it, "
-                "or take the backup without the history"
-            )
 
     async def _open_current(
         self, request: pb.CreateBackupRequest, deadline: Deadline
@@ -165,8 +152,8 @@ class Backups:
             created_unix_ms=manifest.created_unix_ms,
             node_id=manifest.node_id,
         )
-        # The file is good either way. If the cluster is not upgraded yet or has lost its quorum,
-        # its status keeps showing the previous backup.
+        # The file is good either way. If the cluster has lost its quorum, its status keeps showing
+        # the previous backup.
         with suppress(CoordError):
             await self._core.caller.call(RECORD_BACKUP, request, self._core.deadline(timeout_ms))
 

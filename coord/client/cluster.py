@@ -28,8 +28,6 @@ from coord.client.transport.discovery import STATUS
 from coord.client.transport.errors import (
     CoordError,
     FailedPreconditionError,
-    UnavailableError,
-    UnimplementedError,
 )
 from coord.client.transport.liveness import NODE_STATUS
 from coord.client.transport.retry import Deadline
@@ -148,18 +146,8 @@ class Cluster:
 
     async def diagnose(self, *, timeout_ms: Duration | None = None) -> list[NodeDiagnosis]:
         """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
-        that responded comes first; members that are unreachable or run an older release are
-        omitted. Works without a leader."""
-        request, deadline = pb.DiagnoseRequest(), self._core.deadline(timeout_ms)
-        try:
-            return _diagnoses(await self._core.read(DIAGNOSE, request, timeout_ms))
-        except UnimplementedError:  # during an upgrade, another node may support it
-            for member in (await self.status(timeout_ms=timeout_ms)).members:
-                if member.reachable:
-                    node = self._core.caller.discovery.connection(self._address_of(member))
-                    with contextlib.suppress(UnimplementedError, UnavailableError):
-                        return _diagnoses(await node.call(DIAGNOSE, request, deadline.remaining_s))
-            raise
+        that responded comes first; unreachable members are omitted. Works without a leader."""
+        return _diagnoses(await self._core.read(DIAGNOSE, pb.DiagnoseRequest(), timeout_ms))
 
     async def transfer_leader(
         self, target: str = "", *, timeout_ms: Duration | None = None
@@ -401,9 +389,9 @@ def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:
             value_scans=one.value_scans,
             damaged_values=one.damaged_values,
             history_copy=one.history_copy,
-            recent_writes=one.commits.writes if one.HasField("commits") else None,
+            recent_writes=one.commits.writes,
             commit_delay_p90_us=one.commits.delay_p90_us,
-            backup_destination=one.backup.destination if one.HasField("backup") else None,
+            backup_destination=one.backup.destination,
             backup_key_id=one.backup.key_id,
             backup_key_error=one.backup.key_error,
             backup_log_interval_ms=one.backup.log_interval_ms,

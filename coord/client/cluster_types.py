@@ -131,11 +131,10 @@ class NodeDiagnosis:
     the completed scans for damage and the damaged copies found since the node started.
     `history_copy` says why other members may have runs that its history still lacks.
     `recent_writes` counts the writes that it has committed as the leader in the last five minutes,
-    and `commit_delay_p90_us` is their commit delay. The count is None before release 0.6.0.
+    and `commit_delay_p90_us` is their commit delay.
 
-    The `backup_` fields are the settings that it would use as the leader. `backup_destination` is
-    None if its release does not report them. `backup_key_id` is the public ID of its key, and
-    `backup_key_error` says why it cannot read one."""
+    The `backup_` fields are the settings that it would use as the leader. `backup_key_id` is the
+    public ID of its key, and `backup_key_error` says why it cannot read one."""
 
     id: str
     disk_free_bytes: int
@@ -151,9 +150,9 @@ class NodeDiagnosis:
     value_scans: int = 0
     damaged_values: int = 0
     history_copy: str = ""
-    recent_writes: int | None = None
+    recent_writes: int = 0
     commit_delay_p90_us: int = 0
-    backup_destination: str | None = None
+    backup_destination: str = ""
     backup_key_id: str = ""
     backup_key_error: str = ""
     backup_log_interval_ms: int = 0
@@ -214,7 +213,7 @@ class Quota:
     usage: tuple[ResourceUsage, ...] = ()
     """Memory and disk. `alarm` is set if either has one; the other fields describe memory."""
     idle_queue_retention_ms: int = 0
-    """How long idle queues are kept. 0 means indefinitely, until an upgrade is finished."""
+    """How long idle queues are kept."""
     counts: tuple[ObjectCount, ...] = ()
 
 

@@ -31,7 +31,6 @@ class ClientContext:
     name: str = ""
     closed: bool = False
     made_after_forks: int = 0
-    known_level: int = 0  # the cluster has at least this feature level
     # Receives the revision of each request that deletes a prefix or a queue; 0 if it is unknown.
     on_deletion: Callable[[int], None] | None = None
     polls: LongPolls = field(init=False)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import builtins
-from contextlib import suppress
 from dataclasses import asdict, is_dataclass
 from typing import Final
 
@@ -13,7 +12,7 @@ from coord.client.durations import Duration, to_ms
 from coord.client.paging import Pager
 from coord.client.scheduling_types import Breaker, Charges, LimitBudget, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
+from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask
 from coord.pb import common_pb2
@@ -92,14 +91,6 @@ class Limits:
             )
 
         await self._core.write(SET_LIMIT, build, timeout_ms)
-        if budget is not None and (budget.per or budget.hard):
-            with suppress(NotFoundError, PermissionDeniedError):
-                stored = (await self.get(name, timeout_ms=timeout_ms)).budget
-                if stored == LimitBudget(budget.amount, budget.period_ms):
-                    raise UnimplementedError(
-                        f"this node has no monthly or hard budgets, so limit {name!r} was set"
-                        " without those options: upgrade the cluster, and set it again"
-                    )
 
     async def set_key_budget(
         self, name: str, key: str, amount: int | None, *, timeout_ms: Duration | None = None
@@ -275,8 +266,6 @@ class Limits:
         request = pb.ListLimitKeysRequest(name=name, after_key=after, blocked=blocked)
         pager, found = Pager(self._core, timeout_ms, most, stale), builtins.list[LimitKey]()
         async for reply in pager.pages(LIST_KEYS, request, "keys", after_key="key"):
-            if blocked and not all(info.blocked for info in reply.keys):
-                raise UnimplementedError("this node cannot list blocked keys: upgrade the cluster")
             found += map(_key, reply.keys)
         return found
 

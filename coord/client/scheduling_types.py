@@ -76,7 +76,7 @@ class LimitBudget:
         )
 
 
-Budget = LimitBudget  # its name in released programs
+Budget = LimitBudget
 
 
 @dataclass(frozen=True, slots=True, init=False)

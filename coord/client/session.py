@@ -78,8 +78,7 @@ class Session:
     def __init__(self, session_id: int, ttl_ms: int, alive_at_s: float) -> None:
         self.session_id = session_id
         self.ttl_ms = ttl_ms
-        self.compressor: Compressor | None = None  # if the cluster accepts compressed values
-        self.detects_reuse = False  # the cluster refuses another request under a used sequence
+        self.compressor: Compressor | None = None  # unless compression is turned off
         self.lost = asyncio.Event()
         self.alive_until_s = alive_at_s + ttl_ms / 1_000
         self.renewed_at_s = alive_at_s
@@ -373,8 +372,7 @@ class SessionKeeper:
         )
         self._nonce = os.urandom(16)
         session = Session(reply.session_id, reply.ttl_ms or options.ttl_ms, sent_at_s)
-        session.detects_reuse = reply.accepts_compression  # which came with a later feature level
-        if reply.accepts_compression and options.compress:
+        if options.compress:
             session.compressor = Compressor()
         if self.offer is not None:
             await self._declare(session, self.offer)
@@ -384,8 +382,8 @@ class SessionKeeper:
 
     async def _declare(self, session: Session, offer: WorkerOffer) -> None:
         """Declare the offer before anything can be claimed under the session. If nobody answers,
-        the session is not used, and ends by itself. A cluster that refuses the offer, because its
-        feature level is too low, goes without one."""
+        the session is not used, and ends by itself. If the cluster now refuses the offer, the
+        session goes without one, so that the client's other calls still work."""
         deadline = Deadline(self._timeout_ms)
         try:
             with await session.begin(deadline) as ticket:

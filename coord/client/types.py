@@ -181,8 +181,8 @@ class ClaimedTask(NamedTuple):
     handover: Handover | None = None  # context from earlier attempts; None on the first
     workflow: WorkflowPart | None = None  # its workflow node, and inputs from other nodes
     payload_form: int = 0  # a PayloadForm
-    feature_level: int = 0  # the cluster's feature level, or 0 if it is below 8
-    cluster_time_ms: int = 0  # when the node answered the claim; 0 below feature level 8
+    feature_level: int = 0  # the cluster's feature level
+    cluster_time_ms: int = 0  # when the node answered the claim
     claimed_unix_ms: int = 0  # the same moment on the cluster's wall clock
     traceparent: str = ""  # the W3C trace context of the submitter, if it had one
     tracestate: str = ""

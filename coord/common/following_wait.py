@@ -1,5 +1,5 @@
 """`Tasks/Wait` with `follow_replaced`, made of plain waits. `coord web` follows in this way for all
-its callers, because it may talk to nodes of an earlier release."""
+its callers, so that it downloads the large result of a shared successor only once."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 A node fills them in before it logs a request, so the state machine has no rule about them. Each one
 replaces a value that the state machine rejects. `coord web` fills them in too, because its retries
-must repeat the same request, and because it may talk to nodes of an earlier release."""
+must repeat the same request."""
 
 from __future__ import annotations
 

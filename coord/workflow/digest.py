@@ -15,7 +15,7 @@ _ADVISORY: Final = tuple(one.name for one in OPTIONS if one.advisory)
 def canonical_bytes(definition: pb.WorkflowDefinition) -> bytes:
     """Return the canonical encoding used to store and hash a definition: fields sorted by number,
     maps sorted by key, and no unknown fields. Advisory task options, such as the payload form, are
-    omitted, so the digest is the same at every feature level."""
+    omitted, so they never change the digest."""
     known = pb.WorkflowDefinition()
     known.CopyFrom(definition)
     known.DiscardUnknownFields()

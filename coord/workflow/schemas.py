@@ -174,8 +174,8 @@ def _patterns(schema: Any) -> Iterator[tuple[Path, str]]:
 
 
 def _unsupported(schema: Any) -> Iterator[Problem]:
-    """Yield references to other documents, which are never fetched, and `patternProperties`, which
-    older nodes would evaluate without a limit."""
+    """Yield references to other documents, which are never fetched, and `patternProperties`, whose
+    patterns jsonschema evaluates without a time limit."""
     for path, part in subschemas(schema):
         for name in _REFERENCES:
             if isinstance(target := part.get(name), str) and not target.startswith("#"):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
-from coord.client import Client, ErrorClass, FailedPreconditionError, OnExhausted, TaskState
+from coord.client import Client, ErrorClass, OnExhausted, TaskState
 from coord.core.base.levels import HIGHEST_LEVEL
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
@@ -31,10 +29,3 @@ async def test_a_task_that_is_given_up_pauses_its_queue() -> None:
         assert (await client.queues.get("q")).paused_by_task_id == ""
         (task,) = await client.tasks.claim(["q"])
         assert (task.task_id, task.attempt) == (sent.task_id, 1)
-
-
-async def test_options_that_the_cluster_does_not_know_are_refused() -> None:
-    async with local_node(level=2) as node, Client(node.address, timeout_ms=5_000) as client:
-        with pytest.raises(FailedPreconditionError, match="on_exhausted needs feature level 3"):
-            await client.tasks.submit("q", on_exhausted=OnExhausted.PAUSE)
-        assert not (await client.tasks.submit("q")).existed

@@ -254,7 +254,7 @@ async def test_a_worker_leaves_a_node_that_goes_and_one_that_does_not_lead() -> 
 async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
     node_renews: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Older nodes do not renew sessions on the stream. Then the client does it by a call."""
+    """If the stream does not renew the session, the client does it by a call."""
     on_stream: Counter[str] = Counter()
     as_calls: Counter[str] = Counter()
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from random import Random
 from typing import Any
 from zlib import crc32
@@ -24,8 +22,8 @@ from coord.node.codec.compressed import MAX_PLAIN_BYTES
 from coord.node.codec.tasks.commands import TaskKind
 from coord.node.rpc.compressed import MAX_BYTES_A_TURN, CompressionCheck
 from coord.node.runtime.errors import CallError
-from coord.pb import cluster_pb2
 from coord.pb import task_pb2 as pb
+from coord.pb.cluster_pb2 import RaiseLevelRequest
 from coord.testing import LocalCluster
 from tests.support.core_machine import new_machine
 from tests.support.rpc import LocalNode, local_node, refused
@@ -36,13 +34,6 @@ MEGABYTE = LIMITS.max_payload_bytes
 
 def text(name: object, size: int = 20_000) -> bytes:
     return f"{name}: the quick brown fox. ".encode().ljust(size, b"z")
-
-
-@asynccontextmanager
-async def node_at(level: int = 8) -> AsyncIterator[LocalNode]:
-    async with local_node(level=level) as node:
-        await node.stubs.cluster.RaiseLevel(cluster_pb2.RaiseLevelRequest(level=level))
-        yield node
 
 
 def encoding(node: LocalNode, plain: bytes) -> bytes:
@@ -62,7 +53,7 @@ def submit(
 
 @on_virtual_time
 async def test_each_kind_of_value_is_stored_compressed_and_read_plain() -> None:
-    async with node_at() as node, Client(node.address) as client:
+    async with local_node() as node, Client(node.address) as client:
         task_id = (await client.tasks.submit("q", text("payload"))).task_id
         async with client.tasks.work(["q"], slots=1) as work:
             task = await anext(aiter(work))
@@ -82,7 +73,7 @@ async def test_each_kind_of_value_is_stored_compressed_and_read_plain() -> None:
 
 @on_virtual_time
 async def test_the_chunks_of_a_blob_are_compressed() -> None:
-    async with node_at() as node, Client(node.address) as client:
+    async with local_node() as node, Client(node.address) as client:
         await client.blobs.put("report", text(1, 300_000))
         assert await client.blobs.get("report") == text(1, 300_000)
         assert encoding(node, text(1, CHUNK_BYTES)) == ZSTD
@@ -110,7 +101,7 @@ async def test_a_workflow_maps_over_a_compressed_result(cluster: LocalCluster) -
 
 @on_virtual_time
 async def test_values_stay_plain_unless_compression_pays() -> None:
-    async with node_at() as node, Client(node.address) as client:
+    async with local_node() as node, Client(node.address) as client:
         payloads = [text(1, compression.MIN_BYTES - 1), Random(1).randbytes(20_000), text(2)]
         await asyncio.gather(*[client.tasks.submit("q", payload) for payload in payloads])
         assert [encoding(node, payload) for payload in payloads] == [PLAIN, PLAIN, ZSTD]
@@ -138,7 +129,7 @@ async def test_a_client_compresses_only_so_much_in_a_request_and_in_a_second() -
 @pytest.mark.parametrize("compresses_first", [False, True])
 async def test_plain_and_compressed_submits_of_one_payload_agree(compresses_first: bool) -> None:
     async with (
-        node_at() as node,
+        local_node() as node,
         Client(node.address, compress=compresses_first) as first,
         Client(node.address, compress=not compresses_first) as second,
     ):
@@ -148,16 +139,6 @@ async def test_plain_and_compressed_submits_of_one_payload_agree(compresses_firs
         assert again.task_id == made.task_id
         with pytest.raises(FailedPreconditionError):
             await second.tasks.submit("q", text(2), idempotency_key="k")
-
-
-@on_virtual_time
-async def test_a_cluster_that_may_have_old_nodes_gets_plain_bytes() -> None:
-    async with node_at(7) as node, Client(node.address) as client:
-        await client.tasks.submit("q", text(1))
-        assert [task.payload for task in node.server.state_machine.state.tasks.values()] == [
-            text(1)
-        ]
-        assert (await refused(node.stubs.tasks.Submit(submit(text(1)))))[1] == "LEVEL_TOO_LOW"
 
 
 @pytest.mark.parametrize("claimed", [{}, {"index": 9}, {"key": b""}, {"size": 1 << 31}])
@@ -200,7 +181,8 @@ INVALID = {
 @pytest.mark.parametrize("case", INVALID)
 async def test_an_invalid_value_is_refused_before_the_log(case: str) -> None:
     request, expected = INVALID[case]
-    async with node_at() as node:
+    async with local_node() as node:
+        await node.stubs.cluster.RaiseLevel(RaiseLevelRequest())  # or that is logged meanwhile
         before = node.log_index()
         _, reason, _, message = await refused(node.stubs.tasks.Submit(request))
         assert (reason, node.log_index()) == ("INVALID_ARGUMENT", before)
@@ -209,14 +191,14 @@ async def test_an_invalid_value_is_refused_before_the_log(case: str) -> None:
 
 @on_virtual_time
 async def test_a_request_without_such_values_cannot_be_compressed() -> None:
-    async with node_at() as node:
+    async with local_node() as node:
         request = pb.FailRequest(header=submit(text(1)).header)
         assert "cannot be compressed" in (await refused(node.stubs.tasks.Fail(request)))[3]
 
 
 @on_virtual_time
 async def test_a_key_from_the_client_neither_reads_nor_replaces_another_value() -> None:
-    async with node_at() as node, Client(node.address) as client:
+    async with local_node() as node, Client(node.address) as client:
         await client.tasks.submit("q", text("secret"))
         await node.stubs.tasks.Submit(submit(text("mine"), key=key_of(text("secret"))))
         payloads = [one.spec.payload for one in await client.tasks.list("q")]
@@ -227,8 +209,8 @@ async def test_a_key_from_the_client_neither_reads_nor_replaces_another_value() 
 async def test_the_leader_checks_only_so_much_in_one_turn() -> None:
     check, request = CompressionCheck(), submit(bytes(MEGABYTE))
     for _ in range(MAX_BYTES_A_TURN // MEGABYTE):
-        check.complete(TaskKind.SUBMIT_TASKS, request, 8)
+        check.complete(TaskKind.SUBMIT_TASKS, request)
     with pytest.raises(CallError, match="too many compressed values"):
-        check.complete(TaskKind.SUBMIT_TASKS, request, 8)
+        check.complete(TaskKind.SUBMIT_TASKS, request)
     await asyncio.sleep(0)
-    check.complete(TaskKind.SUBMIT_TASKS, request, 8)
+    check.complete(TaskKind.SUBMIT_TASKS, request)

@@ -10,7 +10,6 @@ from chaos.testbed.proxy import Door, Links
 from chaos.testbed.socket_owner import CLIENTS
 from coord.client import Client
 from coord.client.tasks.work_link import WorkLink
-from coord.core.base.levels import HIGHEST_LEVEL
 from coord.node.rpc.services.context import Backend
 from coord.node.runtime.repeats import Repeats
 from tests.support.chaos_clusters import running
@@ -66,16 +65,18 @@ async def takes_tasks_after(disturb, direct, remote):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("old", ["nothing", "level 0", "worker", "node"])
-async def test_new_tasks_reach_the_new_stream(old, monkeypatch, parked):
+@pytest.mark.parametrize("disabled", ["nothing", "worker", "node"])
+async def test_new_tasks_reach_the_new_stream(disabled, monkeypatch, parked):
+    """The safeguard of either side is enough."""
+
     async def never(*_):
         return False
 
-    if old == "worker":
+    if disabled == "worker":
         monkeypatch.setattr(WorkLink, "_revoke", never)
-    if old == "node":
+    if disabled == "node":
         monkeypatch.setattr(Repeats, "enter", lambda *_: False)
-    async with clients(level=0 if old == "level 0" else HIGHEST_LEVEL) as (direct, remote, cut):
+    async with clients() as (direct, remote, cut):
 
         async def disturb():
             await eventually(lambda: parked.count("Claim") >= 2)

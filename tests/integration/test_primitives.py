@@ -221,20 +221,6 @@ async def test_observers_follow_an_election_and_a_group_through_an_outage() -> N
         await leaders.aclose(), await members.aclose()
 
 
-@on_virtual_time
-async def test_an_old_cluster_refuses_what_it_does_not_know() -> None:
-    async with cluster(level=7) as (_, connect):
-        client = connect()
-        grant = await client.locks.acquire("x")
-        assert grant is not None
-        for call in (
-            client.locks.acquire("y", shared=True),
-            client.kv.put("k", "v", fence=grant.fence),
-        ):
-            with pytest.raises(CoordError, match="feature level"):
-                await call
-
-
 async def test_a_worker_that_lost_its_task_cannot_overwrite_its_successor() -> None:
     agent, fences = Agent(), []
 

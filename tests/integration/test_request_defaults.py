@@ -20,7 +20,6 @@ from coord.pb import (
     wait_pb2,
     work_pb2,
 )
-from coord.pb.cluster_pb2 import RaiseLevelRequest
 from coord.pb.output_pb2_grpc import OutputStub
 from coord.pb.topic_pb2_grpc import TopicsStub
 from coord.pb.wait_pb2_grpc import WaitsStub
@@ -34,22 +33,20 @@ through_any_node = pytest.mark.parametrize("forwarded", [False, True])
 
 
 @asynccontextmanager
-async def served(forwarded: bool, level: int = 10) -> AsyncIterator[tuple[Stubs, Client]]:
+async def served(forwarded: bool) -> AsyncIterator[tuple[Stubs, Client]]:
     async with (
-        local_node(level=level) as leader,
+        local_node() as leader,
         local_node(node_id="n2", follower=True) as follower,
         Client(leader.address) as client,
     ):
-        await leader.stubs.cluster.RaiseLevel(RaiseLevelRequest(level=level))
         follower.replicator.follow(Member("n1", "", leader.address))
         yield (follower if forwarded else leader).stubs, client
 
 
 @pytest.mark.slow
 @through_any_node
-@pytest.mark.parametrize("level", [9, 10])
-async def test_a_worker_needs_no_numbers(forwarded: bool, level: int) -> None:
-    async with served(forwarded, level) as (stubs, client):
+async def test_a_worker_needs_no_numbers(forwarded: bool) -> None:
+    async with served(forwarded) as (stubs, client):
         one, other = [await stubs.sessions.Open(session_pb2.OpenSessionRequest()) for _ in "ab"]
         assert (one.ttl_ms, one.session_id != other.session_id) == (15_000, True)
         for _ in range(3):

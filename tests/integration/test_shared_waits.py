@@ -160,11 +160,9 @@ async def test_cancelled_waits_leave_no_poll_open(client, polls):
 
 
 @on_virtual_time
-@pytest.mark.parametrize("cause", ["retention", "eviction", "older node"])
+@pytest.mark.parametrize("cause", ["retention", "eviction"])
 async def test_a_result_arrives_although_its_task_is_purged_soon(polls, cause):
     polls.delay_s = 2
-    if cause == "older node":
-        polls.intercept = lambda request: request.ClearField("shared")
     async with local_node() as node, Client(node.address) as client, Client(node.address) as other:
         spec = TaskSpec("q", retention_ms=0 if cause == "eviction" else 100)
         ids = [one.task_id for one in await other.tasks.submit_many([spec] * 12)]
@@ -197,13 +195,6 @@ async def test_an_unreadable_result_fails_only_its_own_wait(client, monkeypatch,
     with pytest.raises(CoordError, match=f"cannot read the data of task {first}"):
         await unreadable
     await check_each_ends_with_its_task(client, ids, waits)
-
-
-@on_virtual_time
-async def test_a_node_that_ignores_until_any_delays_no_result(client, polls):
-    polls.intercept = lambda request: [request.ClearField(one) for one in ("until_any", "shared")]
-    ids = await submit(client)
-    await check_each_ends_with_its_task(client, ids, start(client, ids))
 
 
 @pytest.mark.long

@@ -16,11 +16,12 @@ import typer
 
 from coord.cli import main as cli_main
 from coord.cli import remote
-from coord.client import Board
+from coord.client import Board, FeatureLevel
 from coord.client.cluster_types import MemberStatus, NodeDigest
 from coord.client.task_spec import TaskSpec
 from coord.client.transport.errors import NotFoundError, UnavailableError
 from coord.client.types import Task, TaskState
+from coord.core.base.levels import HIGHEST_LEVEL
 
 ENVIRONMENT = ("COORD_ENDPOINTS", "NO_COLOR", "FORCE_COLOR", "COLUMNS")
 
@@ -47,6 +48,7 @@ class FakeClient:
         # Asked when there is no leader, to say how many members answer.
         self.replies: dict[str, Any] = {
             "cluster.status": UnavailableError("no node", "UNREACHABLE"),
+            "cluster.level": FeatureLevel(HIGHEST_LEVEL, HIGHEST_LEVEL, {}),
             "history.get": NotFoundError("no such run", "RUN_NOT_FOUND"),
             "bulk.count": UnavailableError("no node", "UNREACHABLE"),
             "deployments.releases": [],

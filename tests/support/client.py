@@ -203,6 +203,12 @@ def _release_lock(store: FakeStore, request: Any, _: int) -> Any:
     return lock_pb2.ReleaseLockResponse()
 
 
+def _leave_lock(store: FakeStore, request: Any, session_id: int) -> Any:
+    if store.locks.get(request.name, ())[:2] == (session_id, request.holder):
+        del store.locks[request.name]
+    return methods.LEAVE_LOCK.response()
+
+
 def _refresh(store: FakeStore, request: Any, _: int) -> Any:
     owner = store.locks.get(request.name)
     if owner is None or owner[2] != request.fencing_token:
@@ -233,6 +239,7 @@ _APPLY: dict[str, Callable[[FakeStore, Any, int], Any]] = {
     methods.HEARTBEAT.path: _heartbeat,
     methods.ACQUIRE.path: _acquire,
     methods.RELEASE_LOCK.path: _release_lock,
+    methods.LEAVE_LOCK.path: _leave_lock,
     methods.REFRESH.path: _refresh,
     methods.PUT.path: _put,
     methods.RANGE.path: _range,
@@ -241,7 +248,7 @@ _APPLY: dict[str, Callable[[FakeStore, Any, int], Any]] = {
 
 class FakeNode(grpc.GenericRpcHandler):
     """One node. `calls`: every request it got, by path; `alone`: how many of them not on a stream;
-    `leads`: what its NodeStatus says; `streams`: whether it knows streams of calls."""
+    `leads`: what its NodeStatus says."""
 
     def __init__(self, node_id: str, store: FakeStore, cluster: list[FakeNode]) -> None:
         self.node_id = node_id
@@ -250,7 +257,6 @@ class FakeNode(grpc.GenericRpcHandler):
         self.leads = False
         self.mute = False  # takes calls and never answers, as a paused process does
         self.address = ""
-        self.streams = True
         self.certificates: PortCertificates | None = None
         self.tokens: set[str] | None = None  # that it accepts; None = everybody may call
         self.metadata: list[dict[str, Any]] = []  # of its calls, in order
@@ -290,7 +296,7 @@ class FakeNode(grpc.GenericRpcHandler):
 
     def service(self, details: Any) -> Any:
         if details.method == call_stream.PATH:
-            return self.call_host.rpc_handler() if self.streams else None
+            return self.call_host.rpc_handler()
         if details.method == GET_ROOTS:
             return grpc.unary_unary_rpc_method_handler(self._get_roots)
         method = METHODS.get(details.method)

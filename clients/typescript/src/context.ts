@@ -18,9 +18,6 @@ import { EMPTY, checkOptions, digest, duration, fromJson, fromOutcome, toJson, t
 import type { Wait } from "./waits.js";
 
 const MAX_LABEL = 100;
-const LOCKS_LEVEL = 11;
-const CLEANUPS_LEVEL = 12;
-const AWAITED_LEVEL = 13;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
 
@@ -136,7 +133,6 @@ export class Context {
     if (typeof shared !== "boolean") throw new TypeError(`shared must be true or false, but is ${String(shared)}`);
     const limit = waitMs === Infinity ? undefined : BigInt(duration(waitMs, "waitMs"));
     const execution = this.#execution;
-    this.#needsLevel("ctx.lock", LOCKS_LEVEL);
     const block = execution.blocks.begin(name, `lock ${this.#label("lock", name)}`);
     const recorded = await this.#acquire(block, shared, limit);
     return execution.blocks.enter(block, recorded, (token) =>
@@ -284,7 +280,6 @@ export class Context {
 
   /** Registers a task that starts once, after this run has completed or was cancelled, and its work has stopped. */
   async onExit<In>(name: string, task: Task<In>, input: NoInfer<In>, options: TaskOptions = {}): Promise<void> {
-    this.#needsLevel("ctx.onExit", CLEANUPS_LEVEL);
     this.#execution.claim.underLock = true; // a cleanup waits for interrupted work, as a lock does
     await this.#execution.finishing(this.#submit(name, submission(task, input, options), false, true));
   }
@@ -292,12 +287,6 @@ export class Context {
   /** Streams text, JSON or bytes to the readers of this task. Chunks are not recorded. */
   emit(chunk: unknown): void {
     if (!this.#execution.isOver) this.#execution.services.output.emit(this.#execution.claim, chunk);
-  }
-
-  #needsLevel(what: string, level: number): void {
-    if (this.#execution.claim.featureLevel >= level) return;
-    const remedy = "upgrade every node, run `coord cluster level raise`, and retry the task";
-    throw new PermanentError(`${what} needs feature level ${level}, and the cluster is below it: ${remedy}`);
   }
 
   /** Returns the name of a call, followed by its count from the second call on. */
@@ -361,8 +350,7 @@ export class Context {
   /** Draws a random idempotency key, and submits the child with it. A fork relies on these keys. */
   async #submit(name: string, spec: ReturnType<typeof submission>, called: boolean, cleanup = false): Promise<string> {
     const { journal, services } = this.#execution;
-    const awaited = called && this.#execution.claim.featureLevel >= AWAITED_LEVEL;
-    const lockBlocks = awaited ? this.#execution.blocks.numbersAround() : [];
+    const lockBlocks = called ? this.#execution.blocks.numbersAround() : [];
     // The cluster refuses to fork past an entry with the prefix of a cleanup.
     const label = cleanup ? `$cleanup.${this.#label("cleanup", name)}` : this.#label("child", name);
     const args = digest([spec.type, String(called), spec.payload]);
@@ -381,7 +369,7 @@ export class Context {
       try {
         const request = {
           tasks: [{ ...spec, payload, idempotencyKey }],
-          parent: { ...journal.lease, called, cleanup, awaited, lockBlocks },
+          parent: { ...journal.lease, called, cleanup, awaited: called, lockBlocks },
         };
         return (await services.sessions.write(pb.Tasks.method.submit, request)).tasks[0]?.taskId ?? "";
       } catch (error) {

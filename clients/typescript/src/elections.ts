@@ -7,7 +7,7 @@ import type { Connection } from "./connection.js";
 import * as pb from "./protocol.js";
 
 const POLL_MS = 60_000;
-const MIN_POLL_MS = 1_000; // a node that is down, or too old to wait, responds immediately
+const MIN_POLL_MS = 1_000; // a node that is down responds immediately
 
 export class SuccessorPolls {
   readonly #polls = new Map<string, Connection>();

@@ -42,7 +42,6 @@ export interface WorkerOptions {
   log?: (message: string) => void;
 }
 
-const FEATURE_LEVEL = 10;
 const CHANGED = "the replay differs from the journal: "; // the cluster recognizes this prefix
 const SETTLE_MS = 5_000; // after the drain, for the last requests
 const SIGNALS = ["SIGTERM", "SIGINT"];
@@ -241,12 +240,6 @@ export class Worker {
         const { header, tasks } = await session.write(pb.Tasks.method.claim, { ...request, maxTasks }, { waitMs });
         this.#services.output.noteTerm(header?.term);
         this.#tell({ hold: tasks.map((claim) => [this.#begin(claim), claim.taskId, claim.fencingToken]) });
-        if (tasks.some((claim) => claim.featureLevel < FEATURE_LEVEL)) {
-          throw new CoordError(
-            "LEVEL_TOO_LOW",
-            `the TypeScript SDK needs feature level ${FEATURE_LEVEL}: upgrade the cluster`,
-          );
-        }
       } catch (error) {
         if (hasReason(error, "SESSION_NOT_FOUND")) continue;
         if (!hasReason(error, "QUOTA_EXCEEDED", "LIMIT_EXCEEDED", "INTERNAL", "VALUE_LOST", "SEQUENCE_FORGOTTEN"))
@@ -306,9 +299,9 @@ export class Worker {
   }
 
   async #start(execution: Execution): Promise<void> {
-    const { type, payload, payloadForm, workflow, featureLevel } = execution.claim;
+    const { type, payload, payloadForm, workflow } = execution.claim;
     const task = this.#options.tasks.find((one) => one.name === type) as Task<unknown> | undefined;
-    if (this.#drainEnd !== undefined || featureLevel < FEATURE_LEVEL) {
+    if (this.#drainEnd !== undefined) {
       execution.end({ type: "release", reason: "its worker was stopped" });
       return;
     }

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,7 +12,7 @@ from coord.cli.auth.identity import bindings_json
 from coord.cli.auth.passwords import ask_password
 from coord.cli.output import Column
 from coord.cli.remote import Remote, Revision, group, remote
-from coord.client import Binding, Client, FailedPreconditionError, User
+from coord.client import Binding, Client, User
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
 
@@ -139,15 +138,13 @@ async def _put(
 ) -> User:
     """Store a changed user, unless somebody else has changed it since it was read, or since the
     given revision."""
-    put = partial(
-        client.auth.put_user, user.name, user.bindings, password=password, disabled=user.disabled
+    return await client.auth.put_user(
+        user.name,
+        user.bindings,
+        password=password,
+        disabled=user.disabled,
+        expected_revision=user.mod_revision if revision is None else revision,
     )
-    try:
-        return await put(expected_revision=user.mod_revision if revision is None else revision)
-    except FailedPreconditionError as error:
-        if revision is not None or error.reason != "LEVEL_TOO_LOW":
-            raise
-    return await put()  # the cluster cannot compare revisions yet
 
 
 def _show(cli: Remote, user: User) -> None:

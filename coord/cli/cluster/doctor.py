@@ -22,7 +22,6 @@ from coord.cli.cluster.doctor_checks import (
     Status,
     examine,
 )
-from coord.cli.cluster.status import with_true_versions
 from coord.cli.exits import REFUSED
 from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
@@ -38,7 +37,6 @@ from coord.client.transport.errors import (
     DeadlineError,
     PermissionDeniedError,
     UnavailableError,
-    UnimplementedError,
 )
 from coord.common.terminal.text import counted
 
@@ -107,7 +105,7 @@ async def doctor(
 
 
 async def _collect(client: Client, cli: Remote) -> Evidence:
-    status = await with_true_versions(client, await client.cluster.status())
+    status = await client.cluster.status()
     credentials = cli.origin.read()
     diagnosing = asyncio.ensure_future(_or_missing(client.cluster.diagnose()))
     addresses = [one.strip() for one in cli.endpoints.split(",")]
@@ -155,8 +153,6 @@ async def _or_missing(call: Awaitable[T], denied: Missing = _NOT_READER) -> T | 
         return await call
     except PermissionDeniedError:
         return denied
-    except UnimplementedError:
-        return Missing("the nodes run an older release", "Upgrade the nodes.")
     except CoordError as error:
         return Missing(str(error), "Run this again, with a longer --timeout-ms if necessary.")
 

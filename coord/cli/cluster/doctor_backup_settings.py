@@ -24,7 +24,7 @@ class Difference(NamedTuple):
 
 def differences(nodes: Sequence[NodeDiagnosis], leader: str) -> Iterator[Difference]:
     """Compare each node with the leader. If the leader lacks a setting, or did not report it, the
-    first node that has it takes its place. Nodes of older releases report nothing."""
+    first node that has it takes its place."""
     ranked = sorted(nodes, key=lambda one: (one.id != leader, one.id))
     scheduled = [one for one in ranked if one.backup_destination]
     if not scheduled:
@@ -37,8 +37,6 @@ def differences(nodes: Sequence[NodeDiagnosis], leader: str) -> Iterator[Differe
         return f"the leader {one.id}" if one.id == leader else one.id
 
     for one in ranked:
-        if one.backup_destination is None:
-            continue
         if not one.backup_destination:
             message = f"{one.id} has no backup_destination, so backups stop while it leads"
             yield Difference(message, _SAME_SETTINGS, one.id)

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from coord.cli.cluster.doctor_backup_settings import differences
+from coord.cli.cluster.lowest_level import RAISE_LEVEL_ADVICE, level_too_low
 from coord.cli.output import byte_count, duration
 from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
@@ -31,7 +32,6 @@ from coord.client.types import QueueInfo, RetentionPolicy
 from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.terminal.text import counted
-from coord.core.base.levels import BACKUPS_LEVEL
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024
@@ -122,7 +122,7 @@ class Evidence:
     level: FeatureLevel | Missing = _NOT_ASKED
     queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
     namespace: NamespaceQuota | Missing = _NOT_ASKED
-    counts: Sequence[ObjectCount] | Missing = ()  # an older leader reports none
+    counts: Sequence[ObjectCount] | Missing = ()
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
@@ -179,6 +179,8 @@ def examine(evidence: Evidence) -> list[Finding]:
     findings: list[Finding] = []
     for name, check in CHECKS.items():
         results = list(check(evidence))
+        if level_too_low(evidence.level):  # the calls that it rejects would repeat that finding
+            results = [one for one in results if one.status is not Status.SKIPPED]
         failed = any(one.status in (Status.WARNING, Status.PROBLEM) for one in results)
         findings += [
             Finding(name, *one) for one in results if not failed or one.status is not Status.OK
@@ -202,7 +204,7 @@ def _unmeasured(evidence: Evidence, what: str) -> Iterator[Result]:
     measured = {one.id for one in evidence.nodes}
     if silent := [one.id for one in evidence.reachable if one.id not in measured]:
         why = f"no measurements from {', '.join(silent)}"
-        yield _skipped(what, Missing(why, "Upgrade nodes that run an older release."))
+        yield _skipped(what, Missing(why, "Run this again, and check their logs and CPU use."))
 
 
 def _quorum(evidence: Evidence) -> Iterator[Result]:
@@ -429,8 +431,8 @@ def _saturation(evidence: Evidence) -> Iterator[Result]:
     if isinstance(evidence.nodes, Missing):
         yield _skipped("commit delay", evidence.nodes)
         return
-    writes = {one.id: one.recent_writes for one in evidence.nodes if one.recent_writes is not None}
-    busy = [one for one in evidence.nodes if writes.get(one.id, 0) >= MIN_RECENT_WRITES]
+    writes = {one.id: one.recent_writes for one in evidence.nodes}
+    busy = [one for one in evidence.nodes if one.recent_writes >= MIN_RECENT_WRITES]
     for one in busy:
         message = (
             f"p90 commit delay of {one.commit_delay_p90_us / 1_000:,.0f} ms for "
@@ -451,7 +453,7 @@ def _saturation(evidence: Evidence) -> Iterator[Result]:
     if not evidence.has_leader:
         yield Result(Status.OK, "no leader to measure")
     elif leader not in writes:
-        advice = "Upgrade it if it runs an older release. Otherwise, check its CPU use."
+        advice = "Check its CPU use."
         yield _skipped("commit delay", Missing(f"the leader {leader} did not report it", advice))
     elif writes[leader] < MIN_RECENT_WRITES:
         count = counted(writes[leader], "write")
@@ -461,7 +463,9 @@ def _saturation(evidence: Evidence) -> Iterator[Result]:
 def _versions(evidence: Evidence) -> Iterator[Result]:
     versions = {one.id: one.version.partition("+")[0] for one in evidence.reachable}
     level = evidence.level
-    if len(set(versions.values())) > 1:
+    if too_low := level_too_low(level):
+        yield Result(Status.WARNING, too_low, RAISE_LEVEL_ADVICE)
+    elif len(set(versions.values())) > 1:
         listed = ", ".join(f"{node} runs {version}" for node, version in versions.items())
         yield Result(Status.WARNING, listed, "Finish the upgrade, one node at a time.")
     elif isinstance(level, FeatureLevel):
@@ -687,15 +691,12 @@ def _fullest_owner(evidence: Evidence, count: ObjectCount) -> str:
 
 
 def _backups(evidence: Evidence) -> Iterator[Result]:
-    backup, level = evidence.status.backup, evidence.level
+    backup = evidence.status.backup
     if backup.failed_unix_ms:
         advice = "Check backup_destination, its free space and its credentials on every node."
         yield Result(Status.PROBLEM, f"the last scheduled backup failed: {backup.error}", advice)
     if not backup.last_unix_ms:
-        if isinstance(level, FeatureLevel) and level.level < BACKUPS_LEVEL:
-            advice = "Upgrade all nodes, and run `coord cluster level raise`."
-            yield _skipped("backup age", Missing("the cluster does not record backups yet", advice))
-        elif evidence.partial:
+        if evidence.partial:
             yield _skipped("backup age", evidence.partial)
         elif not backup.failed_unix_ms:
             advice = "Run `coord backup create`" + (
@@ -722,8 +723,7 @@ def _backup_settings(evidence: Evidence) -> Iterator[Result]:
         return
     for one in differences(evidence.measured, evidence.status.leader):
         yield Result(Status.WARNING, *one)
-    # A node of an older release has no fault, so it must not fail --strict as a skipped check.
-    compared = {one.id for one in evidence.measured if one.backup_destination is not None}
+    compared = {one.id for one in evidence.measured}
     silent = ", ".join(one.id for one in evidence.reachable if one.id not in compared)
     yield Result(Status.OK, "no differences" + (silent and f"; not reported by {silent}"))
 

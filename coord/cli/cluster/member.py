@@ -116,7 +116,7 @@ async def _warn_about_copies(client: Client, leaving: str) -> None:
     """Warn if a remaining member may still need the run history of the one that leaves."""
     try:
         nodes = await client.cluster.diagnose()
-    except CoordError:  # an older release, or a role that may only change the members
+    except CoordError:  # for example, a role that may only change the members
         return
     for one in nodes:
         if one.history_copy and one.id != leaving:

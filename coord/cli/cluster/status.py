@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import datetime as dt
 import time
-from dataclasses import asdict, replace
+from contextlib import suppress
+from dataclasses import asdict
 
 import typer
 
+from coord.cli.cluster.lowest_level import RAISE_LEVEL_ADVICE, level_too_low
 from coord.cli.cluster.usage import alarm_lines, usage_json
-from coord.cli.output import Column, byte_count, duration, note, utc_time
+from coord.cli.output import Column, duration, note, utc_time
 from coord.cli.remote import LOOK_MS, Remote, remote
 from coord.client import Client
 from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
@@ -35,12 +37,20 @@ def register(app: typer.Typer) -> None:
 async def _fetch_status(cli: Remote) -> ClusterStatus:
     async with cli.client(usual_timeout_ms=LOOK_MS) as client:
         try:
-            status = await client.cluster.status()
+            return await client.cluster.status()
         except CoordError as error:
             if error.reason not in SLOW or cli.timeout_is_given:
                 raise
-            status = await client.cluster.status(timeout_ms=PATIENCE_MS)
-        return await with_true_versions(client, status)
+            return await client.cluster.status(timeout_ms=PATIENCE_MS)
+
+
+async def _warn_of_low_level(client: Client) -> bool:
+    """Return whether the feature level is known to be unsupported."""
+    with suppress(PermissionDeniedError):
+        if finding := level_too_low(await client.cluster.level()):
+            note(f"warning: {finding}. {RAISE_LEVEL_ADVICE}")
+            return True
+    return False
 
 
 async def _fetch_holdings(cli: Remote) -> list[Holding] | None:
@@ -50,7 +60,7 @@ async def _fetch_holdings(cli: Remote) -> list[Holding] | None:
             asyncio.timeout(PATIENCE_MS / 1_000),
             cli.client(usual_timeout_ms=PATIENCE_MS) as client,
         ):
-            return await list_holdings(client)
+            return None if await _warn_of_low_level(client) else await list_holdings(client)
     except PermissionDeniedError, UnauthenticatedError:
         return None
     except (CoordError, TimeoutError) as error:
@@ -119,12 +129,6 @@ async def show_status(cli: Remote) -> None:
         )
     for line in alarm_lines(status.usage):
         cli.out.line(line)
-    if status.quota_alarm and not status.usage:  # the leader runs an older version
-        cli.out.line(
-            f"ALARM: the state uses {byte_count(status.state_bytes)} of "
-            f"{byte_count(status.quota_bytes)}; new tasks and keys are rejected (see `coord quota "
-            "show`)"
-        )
     cli.out.table(
         (
             "node",
@@ -181,22 +185,6 @@ def _show_backup(cli: Remote, backup: BackupStatus) -> None:
         cli.out.line(f"restorable: {period}; log interval {duration(backup.log_interval_ms)}")
     if backup.error:
         cli.out.line(f"ALARM: scheduled backups are failing: {backup.error}")
-
-
-async def with_true_versions(client: Client, status: ClusterStatus) -> ClusterStatus:
-    """Release 0.2.0 calls itself 0.1.0, which had no feature levels. Newer nodes correct that in
-    their answers. If an older one has answered, its leader may know the members' levels."""
-    if not status.leader or not any(m.version.startswith("0.1.0") for m in status.members):
-        return status
-    try:
-        levels = (await client.cluster.level()).members
-    except CoordError:
-        return status
-    members = [
-        replace(m, version=m.version.replace("0.1.0", "0.2.0")) if levels.get(m.id) else m
-        for m in status.members
-    ]
-    return replace(status, members=tuple(members))
 
 
 def _certificate(member: MemberStatus) -> str:

@@ -21,7 +21,6 @@ from coord.cli.tasks.bulk_actions import Yes, confirm
 from coord.client import CoordError
 from coord.client.erasure.eraser import Eraser, IncompleteError
 from coord.client.erasure.planning import Plan, Selection
-from coord.client.transport.errors import UnimplementedError
 from coord.common.advice import command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
@@ -159,11 +158,8 @@ def _checked(cli: Remote, selection: Selection) -> Selection:
 
 
 async def _first_scan(eraser: Eraser) -> Plan:
-    try:
-        with _progress(eraser):
-            return await eraser.scan()
-    except UnimplementedError as error:
-        raise CommandError("this cluster is too old for coord erase; upgrade its nodes") from error
+    with _progress(eraser):
+        return await eraser.scan()
 
 
 def _require_unique_ids(eraser: Eraser) -> None:
@@ -233,8 +229,6 @@ def _unattributed(eraser: Eraser) -> Iterator[str]:
         )
     if orphans := [one.name for one in eraser.threads.orphans]:
         yield f"LangGraph threads of runs that are no longer known: {_some(orphans)}"
-    if "threads" in eraser.unsupported:
-        yield "all threads and sessions that you did not name: upgrade the nodes to find them"
 
 
 def _option_for(thread: Thread) -> str:

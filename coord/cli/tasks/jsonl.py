@@ -57,8 +57,8 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
 
 
 def rounded_payload(line: str) -> bytes | None:
-    """Return the payload of a valid line as releases up to 0.8.0 submitted it, with its numbers
-    converted to floats. Return None if the line has no JSON payload that they accepted."""
+    """Reads stored data: the payload with which releases up to 0.8.0 stored a line's idempotency
+    key, whose numbers were converted to floats. Return None if they accepted no such payload."""
     value = json.loads(line).get("payload", "")
     try:
         return None if isinstance(value, str) else _as_json(value).encode()

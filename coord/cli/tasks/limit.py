@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 import time
-from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 
@@ -20,7 +19,6 @@ from coord.cli.tasks.bulk_actions import Yes, confirm
 from coord.client import (
     Breaker,
     Client,
-    CoordError,
     LimitBudget,
     LimitInfo,
     LimitKey,
@@ -357,11 +355,10 @@ async def get(cli: Remote, name: Name, key: Key = None) -> None:
             return
         limit = await client.limits.get(name)
         show(cli, limit)
-        if limit.by and not cli.out.is_json:
-            with suppress(CoordError):  # an older cluster cannot list blocked keys
-                if await client.limits.keys(name, most=1, blocked=True):
-                    keys = cited("coord limit keys", name, ("--blocked", True))
-                    note(f"some keys are blocked; see {keys}")
+        is_hinted = limit.by and not cli.out.is_json
+        if is_hinted and await client.limits.keys(name, most=1, blocked=True):
+            keys = cited("coord limit keys", name, ("--blocked", True))
+            note(f"some keys are blocked; see {keys}")
 
 
 @remote(app, "keys")

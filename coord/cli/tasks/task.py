@@ -58,7 +58,6 @@ from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.client.diagnosis.notable import is_notable
 from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
-from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.diagnosis.stalls import with_stall
 from coord.client.tasks.listing import awaited_by_roots, list_roots
 from coord.common.terminal.options import whole
@@ -116,13 +115,12 @@ async def get(
     async with cli.client() as client, pointing_to_history(client, "task", task_id, allowed):
         task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
         why = await _explained(client, task) if allowed is None and not cli.out.is_json else None
-        counts_lost = await counts_lost_leases(client, [task])
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})
     else:
         locks = [one.name for one in why.blocked_by if one.kind == "lock"] if why else []
         notable = {"explanation": why.summary if why and is_notable(why) else ""}
-        cli.out.facts(task_facts(task, locks, counts_lost=counts_lost) | notable)
+        cli.out.facts(task_facts(task, locks) | notable)
     show_age(allowed)
 
 
@@ -196,7 +194,6 @@ async def list_tasks(
             omit_large=not cli.out.is_json,
             stale=allowed,
         )
-        counts_lost = await counts_lost_leases(client, tasks)
         before = tasks[limit].task_id if len(tasks) > limit else ""
         awaited = (
             await awaited_by_roots(client, tasks[:limit], queue=queue, before=before, stale=allowed)
@@ -209,10 +206,7 @@ async def list_tasks(
         cli.out.json({"tasks": shown, **cli.more_json, **age_json(allowed)})
     else:
         nothing = "no matching tasks" if queue or states or after or roots else "no tasks"
-        rows = [
-            (*task_row(task, counts_lost=counts_lost), *awaited_cells(task, awaited))
-            for task in tasks
-        ]
+        rows = [(*task_row(task), *awaited_cells(task, awaited)) for task in tasks]
         cli.out.table(ROOT_ROW if roots else ROW, rows, nothing)
     show_age(allowed)
 
@@ -380,7 +374,6 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         cause = await find_cause(client, task)
         found = await with_libraries(client, task_id, await with_stall(client, task_id, found))
         retries = await find_retries(client, task_id, found)
-        counts_lost = await counts_lost_leases(client, [task] if task else [])
     if retries:
         found = replace(found, summary=summary_with(found, retries))
         cause.facts["retrying"] = Lines("\n".join(one.summary for one in retries))
@@ -390,7 +383,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
         cli.out.json(explanation_json(task_id, found, task) | cause.json)
     else:
         cli.out.line(found.summary)
-        cli.out.facts(cause.facts | explanation_facts(found, task, counts_lost=counts_lost))
+        cli.out.facts(cause.facts | explanation_facts(found, task))
 
 
 remote(app, "journal")(journal)

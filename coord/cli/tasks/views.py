@@ -88,9 +88,9 @@ def _workflow_json(task: Task) -> dict[str, Any]:
     return {"workflow_id": task.workflow_id, "node": task.node, **bytes_json("input", task.input)}
 
 
-def _attempts_used(task: Task, counts_lost: bool) -> int:
-    """Overloads do not count against `max_attempts`, and lost leases only at feature level 0."""
-    return task.attempt - task.overloads - (0 if counts_lost else task.lost_leases)
+def _attempts_used(task: Task) -> int:
+    """Overloads and lost leases do not count against `max_attempts`."""
+    return task.attempt - task.overloads - task.lost_leases
 
 
 def _cache_text(task: Task) -> str:
@@ -116,9 +116,7 @@ def _advice(task: Task) -> str:
     return f"{explain} shows how to recover it" if is_stopped else ""
 
 
-def task_facts(
-    task: Task, locks: Iterable[str] = (), *, counts_lost: bool = False
-) -> dict[str, object]:
+def task_facts(task: Task, locks: Iterable[str] = ()) -> dict[str, object]:
     """Return the properties of a task for people, without those that say nothing. `locks` are the
     names of the locks that it waits for, if they are known."""
     claimed, spec = state_name(task.state) == "claimed", task.spec
@@ -130,7 +128,7 @@ def task_facts(
         "type": task.type,
         "state": state_name(task.state),
         "priority": task.priority,
-        "attempt": f"{_attempts_used(task, counts_lost)} of {task.max_attempts}",
+        "attempt": f"{_attempts_used(task)} of {task.max_attempts}",
         "parked": reason_text(task),
         "release": task.release,
         "cache": _cache_text(task),
@@ -221,14 +219,14 @@ def _remark(task: Task) -> str:
     return "; ".join(filter(None, [waits, task.last_error]))
 
 
-def task_row(task: Task, *, counts_lost: bool = False) -> tuple[object, ...]:
+def task_row(task: Task) -> tuple[object, ...]:
     return (
         task.task_id,
         task.queue,
         task.type,
         "parked" if task.parked else state_name(task.state),
         task.priority,
-        f"{_attempts_used(task, counts_lost)}/{task.max_attempts}",
+        f"{_attempts_used(task)}/{task.max_attempts}",
         task.worker,
         moment(task.submitted_unix_ms),
         gist(_remark(task)),
@@ -307,9 +305,7 @@ def _blocker_name(blocker: Blocker) -> str:
     return f"{blocker.kind} {blocker.name}".rstrip()
 
 
-def explanation_facts(
-    found: TaskExplanation, task: Task | None, *, counts_lost: bool = False
-) -> dict[str, object]:
+def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, object]:
     """Return the explanation for people."""
     facts: dict[str, object] = {
         "state": state_name(found.state),
@@ -322,7 +318,7 @@ def explanation_facts(
     }
     if task is not None:
         facts |= {
-            "attempts": f"{_attempts_used(task, counts_lost)} of {task.max_attempts}",
+            "attempts": f"{_attempts_used(task)} of {task.max_attempts}",
             "lost leases": task.lost_leases or "",
             "last error": Lines(task.last_error),
             "finished": moment(task.finished_unix_ms),

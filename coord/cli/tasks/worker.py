@@ -14,7 +14,6 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
 from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
-from coord.client.transport.errors import UnimplementedError
 from coord.common.terminal.text import counted, duration
 
 MAX_SHOWN = 5
@@ -63,10 +62,7 @@ async def list_workers(
 
 
 async def _offers(client: Client, allowed: Stale | None) -> Mapping[int, WorkerInfo]:
-    try:
-        return {one.session_id: one for one in await client.workers.list(stale=allowed)}
-    except UnimplementedError:  # a node of an older version
-        return {}
+    return {one.session_id: one for one in await client.workers.list(stale=allowed)}
 
 
 def undeclared(session: SessionInfo) -> WorkerInfo:

@@ -46,7 +46,6 @@ from coord.cli.workflows.watch import watch
 from coord.client import (
     PermissionDeniedError,
     TaskApproval,
-    UnimplementedError,
     Workflow,
     WorkflowState,
 )
@@ -244,7 +243,7 @@ async def approvals(
             name, limit=limit + 1, decidable=mine, stale=allowed
         )
         if not name:
-            with suppress(PermissionDeniedError, UnimplementedError):  # the latter in an upgrade
+            with suppress(PermissionDeniedError):
                 of_tasks = await client.tasks.approvals(
                     decidable=mine, limit=limit + 1, stale=allowed
                 )

@@ -11,7 +11,7 @@ from coord.client.durations import Duration
 from coord.client.journal_types import JournalEntry
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.methods import GET_TASK
-from coord.client.transport.errors import CoordError, InvalidArgumentError, NotFoundError
+from coord.client.transport.errors import InvalidArgumentError, NotFoundError
 from coord.client.types import Task
 from coord.client.workflow_types import Workflow
 from coord.common.pointers import (
@@ -47,17 +47,7 @@ async def upload_value(
     if len(data) > MAX_VALUE_BYTES:
         facts = {"limit": str(MAX_VALUE_BYTES)}
         raise InvalidArgumentError(too_large("the value", len(data)), "TOO_LARGE", facts)
-    try:
-        return (await upload(core, data, timeout_ms, **target)).reply.pointer
-    except CoordError as error:
-        if error.reason not in {"LEVEL_TOO_LOW", "UNIMPLEMENTED"}:
-            raise
-    raise InvalidArgumentError(
-        f"the value has {len(data)} bytes, but this cluster's limit is {MAX_INLINE_BYTES}: upgrade"
-        " its nodes and raise its feature level (docs/operations/upgrading.md)",
-        "TOO_LARGE",
-        {"limit": str(MAX_INLINE_BYTES)},
-    )
+    return (await upload(core, data, timeout_ms, **target)).reply.pointer
 
 
 async def resolved(

@@ -15,7 +15,6 @@ from coord.client.erasure.planning import (
     ATTACHED,
     BY_PREFIX,
     CONTAINERS,
-    NEWER,
     RUNS,
     SOURCES,
     Plan,
@@ -26,7 +25,6 @@ from coord.client.erasure.threads import ThreadSearch
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
-    InvalidArgumentError,
     NoLeaderError,
     UnavailableError,
 )
@@ -71,7 +69,6 @@ class Eraser:
         self.removed: dict[str, set[str]] = defaultdict(set)
         self.blocked: set[str] = set()
         self.enclosing: set[str] = set()
-        self.unsupported: set[str] = set()  # the kinds that the cluster is too old for
         self.aborted = False
 
     async def scan(self) -> Plan:
@@ -103,7 +100,7 @@ class Eraser:
             kind=kind, labels=labels, prefixes=prefixes, after_revision=after
         )
         while True:
-            page = await self._find(request)
+            page = await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
             self._revision = self._revision or page.header.revision
             self._seen += len(page.records)
             self.show(0, f"searching: {self._seen:,} records", None)
@@ -197,15 +194,6 @@ class Eraser:
                 return revision
             await asyncio.sleep(_POLL_S)
         raise IncompleteError("timed out while the cluster was purging the removed records")
-
-    async def _find(self, request: pb.FindErasableRequest) -> pb.FindErasableResponse:
-        try:
-            return await self._retried(lambda: self._core.read(FIND_ERASABLE, request, None))
-        except InvalidArgumentError as error:
-            if request.kind not in (*NEWER, "threads") or error.metadata.get("field") != "kind":
-                raise
-        self.unsupported.add(request.kind)
-        return pb.FindErasableResponse()
 
     async def _write(self, step: str, kind: str, keys: Sequence[str]) -> pb.EraseResponse:
         labels, everything = self._selection.labels, self._selection.everything

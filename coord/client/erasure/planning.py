@@ -22,8 +22,6 @@ ATTACHED: Final = (
 )
 RUNS: Final = ("history", "workflows", "tasks")
 BY_PREFIX: Final = ("cached_replies", "blobs", "key_prefixes")
-NEWER: Final = (*_EVENTS, *_COSTS)
-"""A cluster below feature level 10 rejects these kinds."""
 CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *_COSTS)
 
 

@@ -185,7 +185,7 @@ class Restore:
             with _naming(path):
                 fd = self._disk.directory(path)
                 status, entry = os.fstat(fd), self._entries[path]
-                if entry.mtime_ns not in (0, status.st_mtime_ns):  # Older trees have no time.
+                if entry.mtime_ns not in (0, status.st_mtime_ns):  # 0: the tree records no time
                     with contextlib.suppress(PermissionError):  # It belongs to another user.
                         os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))
                 if status.st_mode & MODE_BITS != entry.mode:

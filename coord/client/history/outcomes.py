@@ -140,8 +140,6 @@ async def _read(core: ClientContext, request: pb.GetRunRequest) -> pb.GetRunResp
         reply = await core.read(GET_RUN, request, None)
     except CoordError as error:
         raise _missing(error) from None
-    if request.create_revision not in (0, reply.workflow.create_revision):  # an old node ignores it
-        raise _MissingError("the history has returned another workflow with this ID")
     if request.task_id and reply.result == TOO_LARGE_TO_SHOW:
         raise _MissingError(f"it has completed, but {_TOO_LARGE}")
     return reply

@@ -111,9 +111,8 @@ async def find_session(client: Client, session_id: int) -> SessionInfo | None:
     if not session_id:
         return None
     request = session_pb2.ListSessionsRequest(session_id=session_id)
-    request.limit, request.after_session_id = 1, session_id - 1  # for older nodes
     found = (await client._core.read(LIST_SESSIONS, request, None)).sessions
-    return session_from(found[0]) if found and found[0].session_id == session_id else None
+    return session_from(found[0]) if found else None
 
 
 def checked_holder(holder: str) -> str:

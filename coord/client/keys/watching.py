@@ -25,7 +25,6 @@ from coord.client.transport.errors import (
     ResourceExhaustedError,
     RevisionError,
     UnauthenticatedError,
-    UnimplementedError,
     is_no_trust,
 )
 from coord.client.transport.reading import is_final, read_message, stream_ended
@@ -92,10 +91,7 @@ class Watching:
             connection = discovery.pick()
             error, in_contact = await self._serve(connection)
             error.read_only = True
-            if isinstance(error, UnimplementedError):
-                discovery.failed(connection, reachable=True)  # a node of an older version
-            else:
-                self._core.caller.note(connection, error)
+            self._core.caller.note(connection, error)
             for subscription in list(self._subscriptions):
                 subscription.trouble = error
                 if is_final(error) and not is_no_trust(error):

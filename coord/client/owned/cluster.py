@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from coord.client import Client, CoordError, PermissionDeniedError, TaskType
+from coord.client import Client, PermissionDeniedError, TaskType
 from coord.client.owned.kinds import Kind
-from coord.client.owned.records import OLD_CLUSTER, Owner
+from coord.client.owned.records import Owner
 
 
 class Cluster:
@@ -34,20 +34,18 @@ class Cluster:
             latest = {one.name: one for one in self.recorded(kind, scope)}
             try:
                 found = [one async for one in kind.find(self._client, scope, {*names, *latest})]
-            except CoordError as error:
-                _raise_unless_unknowable(error)
+            except PermissionDeniedError:
                 self._stored[kind, scope] = None
             else:
                 self._stored[kind, scope] = {one.name: latest.get(one.name, one) for one in found}
         return self._stored[kind, scope]
 
     async def types(self, queue: str) -> list[TaskType] | None:
-        """Return the task types of a queue, or None if they cannot be known."""
+        """Return the task types of a queue, or None without the right to look."""
         if queue not in self._types:
             try:
                 self._types[queue] = await self._client.queues.task_types(queue)
-            except CoordError as error:
-                _raise_unless_unknowable(error)
+            except PermissionDeniedError:
                 self._types[queue] = None
         return self._types[queue]
 
@@ -55,8 +53,3 @@ class Cluster:
         """Return whether workers may be running an owner's function."""
         types = await self.types(owner.queue)
         return types is None or any(one.workers for one in types if one.name == owner.function)
-
-
-def _raise_unless_unknowable(error: CoordError) -> None:
-    if not isinstance(error, PermissionDeniedError) and error.reason not in OLD_CLUSTER:
-        raise error

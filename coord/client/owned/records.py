@@ -8,10 +8,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from coord.client import Client, CoordError, NotFoundError, OffsetError, PermissionDeniedError
+from coord.client import Client, NotFoundError, OffsetError, PermissionDeniedError
 
 TOPIC: Final = "coord/owners"
-OLD_CLUSTER: Final = ("LEVEL_TOO_LOW", "UNIMPLEMENTED")
 HOLD: Final = "hold"
 _MAX_OWNERS: Final = 2_000
 
@@ -58,10 +57,8 @@ async def read_record(client: Client) -> Record | None:
                 return Record((), offset)
         except NotFoundError:
             return Record()
-        except CoordError as error:
-            if isinstance(error, PermissionDeniedError) or error.reason in OLD_CLUSTER:
-                return None
-            raise
+        except PermissionDeniedError:
+            return None
         else:
             return Record(_owners_in(messages[0].value) if messages else (), offset)
 

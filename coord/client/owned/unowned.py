@@ -9,7 +9,6 @@ from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS, Kind
 from coord.client.owned.records import HOLD, Owner, Record, read_record
 from coord.client.tasks.task_types import CONFLICT_REMEDY, conflict_warning
-from coord.core.base.levels import TOPICS_LEVEL
 
 
 class Unowned(NamedTuple):
@@ -33,8 +32,6 @@ def unowned_text(kind: Kind, owner: Owner) -> Unowned:
 async def unowned_data(client: Client) -> list[Unowned]:
     """Return the data of a namespace whose owner has disappeared, the declarations that are held
     back, and the task types that seem to have several owners. Raises CoordError."""
-    if (await client.cluster.level()).level < TOPICS_LEVEL:
-        return []
     record = await read_record(client) or Record()
     cluster, found = Cluster(client, record.owners), []
     for hold in record.owners:

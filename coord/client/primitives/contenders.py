@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any, Final
 
 from coord.client.context import ClientContext
@@ -108,24 +107,19 @@ class Contender:
         while not self.session.lost.is_set():
             deadline = Deadline(max(self._core.timeout_ms, self.session.ttl_ms))
             try:
-                if await self._try_to_leave(deadline):
-                    return
+                await self._try_to_leave(deadline)
             except CoordError as error:
-                if self._is_final(error):
+                if not (error.retryable or isinstance(error, (IndefiniteError, *_REFUSALS))):
                     return
                 if isinstance(error, _REFUSALS):
                     on_refusal(error)
+            else:
+                return
             failures += 1
             await asyncio.sleep(retry_pause_s(failures))
 
-    async def _try_to_leave(self, deadline: Deadline) -> bool:
+    async def _try_to_leave(self, deadline: Deadline) -> None:
         wanted = self._wanted
-        if wanted.is_exclusive and not self.session.detects_reuse:
-            # This cluster may not have Leave. Asking again confirms the grant or ends the wait.
-            reply = await self.ask(replace(wanted, ttl_ms=0), 1, deadline)
-            if reply.acquired:
-                await self.release(reply.fencing_token, deadline)
-            return not reply.queued
         request = pb.LeaveLockRequest(
             kind=wanted.kind, name=wanted.name, holder=wanted.holder, release=True
         )
@@ -140,12 +134,6 @@ class Contender:
                     raise
             self._unanswered = sequences[:-1]
         await self._write(LEAVE_LOCK, request, deadline)
-        return True
-
-    def _is_final(self, error: CoordError) -> bool:
-        if error.reason == "LEVEL_TOO_LOW":  # a node of 0.8.0 says so while it replays its log
-            return not self.session.detects_reuse
-        return not (error.retryable or isinstance(error, (IndefiniteError, *_REFUSALS)))
 
     def _may_arrive(self) -> list[int]:
         acked_below = self.session.acked_below()
@@ -173,7 +161,7 @@ class Contender:
             )
         except BaseException:
             self.in_doubt = True
-            if self.session.detects_reuse and not sequence:
+            if not sequence:
                 self._unanswered = [*self._may_arrive(), request.header.sequence]
             raise
 

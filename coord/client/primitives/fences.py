@@ -63,7 +63,7 @@ async def set_owned(
     core: ClientContext, fence: Fence, prefixes: Sequence[str], *, owned: bool
 ) -> None:
     """Set whether the keys and named blobs with these prefixes are deleted when the fence's task is
-    purged. A cluster below feature level 10 ignores this."""
+    purged."""
 
     def build(header: common_pb2.RequestHeader) -> pb.FencedTxnRequest:
         lease = pb.Fence(task_id=fence.task_id, fencing_token=fence.fencing_token)

@@ -40,9 +40,7 @@ class Primitive:
             reply = await self._core.read(GET_LOCK, request, timeout_ms, stale=stale)
         except NotFoundError:
             return None
-        # An older node ignores the kind, and returns the lock of that name.
-        in_use = reply.lock.kind == self._kind and (reply.lock.held or reply.lock.waiters)
-        return info_of(reply.lock) if in_use else None
+        return info_of(reply.lock) if reply.lock.held or reply.lock.waiters else None
 
     async def list(
         self,

@@ -13,7 +13,7 @@ from typing import Final
 from coord.client.context import ClientContext
 from coord.client.primitives.methods import AWAIT_LOSS
 from coord.client.session import Session
-from coord.client.transport.errors import CoordError, SessionExpiredError, UnimplementedError
+from coord.client.transport.errors import CoordError, SessionExpiredError
 from coord.common import clock
 from coord.pb import lock_pb2 as pb
 
@@ -21,7 +21,6 @@ _GATHER_S: Final = 0.05
 _POLL_MS: Final = 30_000
 _GRANTS_PER_POLL: Final = 1_000
 _AFTER_ERROR_S: Final = 0.5
-_AFTER_OLD_NODE_S: Final = 30.0
 
 
 class LossWatch:
@@ -78,9 +77,8 @@ class LossWatch:
             reply = await self._core.read(AWAIT_LOSS, request, None, wait_ms=wait_ms)
         except SessionExpiredError:
             self._core.keeper.lost(session)
-        except CoordError as error:  # meanwhile the session's TTL bounds the holders' doubt
-            is_old = isinstance(error, UnimplementedError)
-            await asyncio.sleep(_AFTER_OLD_NODE_S if is_old else _AFTER_ERROR_S)
+        except CoordError:  # meanwhile the session's TTL bounds the holders' doubt
+            await asyncio.sleep(_AFTER_ERROR_S)
         else:
             for token in reply.lost:
                 self._on_lost(token)

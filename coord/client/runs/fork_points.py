@@ -8,7 +8,7 @@ from coord.pb.journal_pb2 import ReadJournalRequest
 
 
 async def can_fork(client: Client, task_id: str, after: int) -> bool:
-    """Return whether a fork can start after an entry. A node older than 0.7.0 always says yes."""
+    """Return whether a fork can start after an entry."""
     request = ReadJournalRequest(
         task_id=task_id, after_number=after, limit=1, omit_outcomes=True, check_fork=True
     )

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from coord.client.client import Client
 from coord.client.history.types import RunDetails
 from coord.client.journal_types import JournalEntry
-from coord.client.transport.errors import CoordError, NotFoundError, UnimplementedError
+from coord.client.transport.errors import NotFoundError
 from coord.client.types import Task
 
 
@@ -52,7 +52,5 @@ async def read_run(client: Client, task_id: str, *, omit_large: bool = False) ->
 async def _recorded(client: Client, task_id: str) -> RunDetails | None:
     try:
         return await client.history.get(task_id, kind="task")
-    except CoordError as error:
-        if isinstance(error, NotFoundError | UnimplementedError) or error.reason == "LEVEL_TOO_LOW":
-            return None
-        raise
+    except NotFoundError:
+        return None

@@ -18,7 +18,7 @@ from coord.client.tasks.claims import claimed_task
 from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.needs import needs_from
 from coord.client.tasks.tasks import LIST_TASKS
-from coord.client.transport.errors import NotFoundError, UnimplementedError
+from coord.client.transport.errors import NotFoundError
 from coord.client.types import ClaimedTask, TaskState
 from coord.common.pointers import TOO_LARGE_TO_SHOW, is_pointer
 from coord.pb import history_pb2
@@ -139,8 +139,6 @@ async def _get(client: Client, task_id: str) -> pb.TaskInfo:
 async def _with_values(client: Client, info: pb.TaskInfo) -> Recording:
     if info.no_claim:
         raise RecordingError(info.no_claim)
-    if not info.HasField("claim"):
-        raise UnimplementedError("the leader cannot export runs: upgrade it", "UNIMPLEMENTED")
     claim, own = claimed_task(info.claim, 0, 0.0), Owner(info.task_id)
     claim = claim._replace(fencing_token=info.mod_revision + 1)  # above that of every entry
     place, result = claim.workflow, info.result
@@ -187,9 +185,7 @@ def not_kept(what: str) -> str:
 
 async def _earlier_turn(client: Client, task_id: str, back: int) -> Recording:
     with contextlib.suppress(NotFoundError):
-        found = await _from_history(client, task_id, min(back, 2**32 - 1))
-        if found.state == "restarted":  # an older leader returns the whole run
-            return found
+        return await _from_history(client, task_id, min(back, 2**32 - 1))
     raise RecordingError(
         "the run history does not have that turn. It keeps a turn only if a step has recorded its"
         " input: set Agent(record_inputs=True)"

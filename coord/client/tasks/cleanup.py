@@ -83,7 +83,7 @@ class TaskCleanup:
         False if a claim may have used it before."""
         session = ticket.session
         request = pb.ReleaseRequest(header=ticket.header(), items=[_NO_LEASE])
-        return session.detects_reuse and await self.repeat(session, RELEASE, request) is not None
+        return await self.repeat(session, RELEASE, request) is not None
 
     async def repeat(
         self, session: Session, method: ClientMethod[Req, Rep], request: Req

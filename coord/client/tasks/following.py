@@ -23,7 +23,6 @@ from coord.client.transport.errors import (
     ClientClosedError,
     CoordError,
     UnauthenticatedError,
-    UnimplementedError,
     from_status,
 )
 from coord.client.transport.reading import is_final, read_message, stream_ended
@@ -97,10 +96,7 @@ class Following:
             await discovery.ready(ATTEMPT_TIMEOUT_S)
             connection = discovery.pick()
             error, in_contact = await self._serve(connection)
-            if isinstance(error, UnimplementedError):
-                discovery.failed(connection, reachable=True)  # a node of an older version
-            else:
-                self._core.caller.note(connection, error)
+            self._core.caller.note(connection, error)
             for reader in self._readers.values():
                 reader.lose_contact(error, is_final=is_final(error))
             failures = 0 if in_contact else failures + 1

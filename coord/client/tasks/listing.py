@@ -13,7 +13,6 @@ from coord.client.history.types import RunPage
 from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.tasks import LIST_TASKS
-from coord.client.transport.errors import UnimplementedError
 from coord.client.transport.stale import Stale
 from coord.client.types import Task, TaskState
 from coord.pb import history_pb2
@@ -32,11 +31,10 @@ class Summary(NamedTuple):
 
 
 class Summaries(NamedTuple):
-    """One page. `roots` is false if the node has listed all tasks, as those up to 0.7.0 do."""
+    """One page."""
 
     rows: Sequence[Summary]
     next_before: str
-    roots: bool
 
 
 async def list_roots(
@@ -56,11 +54,6 @@ async def list_roots(
     )
     pager, found = Pager(client._core, None, limit, stale), list[Task]()
     async for reply in pager.pages(LIST_TASKS, request, "tasks", after_task_id="task_id"):
-        if not reply.roots:
-            problem = (
-                "the node is too old to list only outermost tasks: upgrade it, or omit --roots"
-            )
-            raise UnimplementedError(problem, "UNIMPLEMENTED")
         page = [task_from(task) for task in reply.tasks]
         if any(map(has_pointers, page)):
             page = await still_there(client._core, page, None, omit=omit_large)
@@ -119,17 +112,15 @@ async def summarize_tasks(
         roots=roots,
     )
     reply = await client._core.read(LIST_TASKS, request, None)
-    if not reply.HasField("next_task_id"):
-        raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
     rows = [Summary(task_from(one), one.preview, one.awaited) for one in reply.tasks]
-    return Summaries(rows, reply.next_task_id, reply.roots)
+    return Summaries(rows, reply.next_task_id)
 
 
 async def summarize_history(
     client: Client, request: history_pb2.ListRunsRequest
-) -> tuple[RunPage, list[bytes], bool]:
-    """Return one page of the history, the preview of each run, and `Summaries.roots`."""
+) -> tuple[RunPage, list[bytes]]:
+    """Return one page of the history, and the preview of each run."""
     reply = await client._core.read(LIST_RUNS, request, None)
     runs, gaps = tuple(map(run_from, reply.runs)), tuple(gaps_from(reply.gaps))
     page = RunPage(runs, reply.next_before_revision, gaps, reply.enabled)
-    return page, [one.preview for one in reply.runs], reply.roots
+    return page, [one.preview for one in reply.runs]

@@ -48,11 +48,9 @@ async def find_paid_steps(client: Client, changes: Sequence[RunChange]) -> Payme
                 calls = await client.history.model_calls(
                     change.task_id, kind="task", limit=_MAX_CALLS, timeout_ms=_TIMEOUT_MS
                 )
-            except CoordError as error:
-                if error.reason != "LEVEL_TOO_LOW":
-                    left.clear()
-                    return
-                calls = []  # the cluster records none yet
+            except CoordError:
+                left.clear()
+                return
             found[change.task_id] = _paid(change, calls)
 
     await asyncio.gather(*[read() for _ in range(min(len(left), _CONCURRENT_READS))])

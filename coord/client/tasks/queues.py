@@ -6,7 +6,6 @@ import builtins
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
 
-from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.paging import Pager
@@ -14,9 +13,7 @@ from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.tasks.task_types import TaskType, list_types
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
-    FailedPreconditionError,
     NotFoundError,
-    PermissionDeniedError,
 )
 from coord.client.transport.stale import Stale
 from coord.client.types import (
@@ -28,7 +25,6 @@ from coord.client.types import (
     TaskState,
 )
 from coord.common.pointers import MAX_INLINE_BYTES
-from coord.core.base.levels import EVENTS_LEVEL
 from coord.pb import activity_pb2, common_pb2
 from coord.pb import task_pb2 as pb
 
@@ -150,8 +146,6 @@ class Queues:
         `events_topic` is the topic for the queue's approvals, dead and parked runs and exhausted
         budgets; see docs/guides/notifications.md. With "", the queue publishes no events.
         """
-        if events_topic:
-            await self._require_events(timeout_ms)
         hint = ": use order= or placement= for the other policies"
         number = enum_number("policy", policy, RetentionPolicy, hint)
         order_number = enum_number("order", order, OrderPolicy)
@@ -227,19 +221,6 @@ class Queues:
             removed += reply.removed
             if not reply.more:
                 return removed
-
-    async def _require_events(self, timeout_ms: Duration | None) -> None:
-        """An older node would ignore the field."""
-        try:
-            level = (await Cluster(self._core).level(timeout_ms=timeout_ms)).level
-        except PermissionDeniedError:
-            return  # a node that knows the field checks the level itself
-        if level < EVENTS_LEVEL:
-            raise FailedPreconditionError(
-                f"events_topic needs feature level {EVENTS_LEVEL}, but the cluster is at level"
-                f" {level}: upgrade every node, then run `coord cluster level raise`",
-                "LEVEL_TOO_LOW",
-            )
 
     async def _pause(self, queue: str, paused: bool, timeout_ms: Duration | None) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.PauseQueueRequest:

@@ -1,8 +1,8 @@
 """Calls that reach the task that has replaced a debounced one. This is not public API.
 
-A node resolves the task of a signal or a cancellation within the write. `call` takes over if it has
-not: below feature level 10, and for methods without `follow_replaced`. Reads follow the successors
-here, because a burst can outlast a poll, a leader and the retention of its first task."""
+A node resolves the task of a signal or a cancellation within the write. `call` does so for methods
+without `follow_replaced`. Reads follow the successors here, because a burst can outlast a poll, a
+leader and the retention of its first task."""
 
 from __future__ import annotations
 

@@ -6,7 +6,6 @@ from typing import Final
 
 from coord.client import Client
 from coord.client.tasks.tasks import LIST_TASKS
-from coord.client.transport.errors import NotFoundError
 from coord.pb import task_pb2 as pb
 
 _MAX_PAGES: Final = 20
@@ -25,12 +24,4 @@ async def runs_with_stalled_cleanups(client: Client, waited_ms: int, limit: int)
         request.after_task_id = reply.next_task_id
         if len(found) >= limit or not reply.next_task_id:
             break
-    return [one for one in found[:limit] if await _is_stalled(client, one)]
-
-
-async def _is_stalled(client: Client, task_id: str) -> bool:
-    """Check a result, because an older node ignores the condition of the search."""
-    try:
-        return "CLEANUP_PENDING" in (await client.tasks.explain(task_id)).reasons
-    except NotFoundError:
-        return False
+    return found[:limit]

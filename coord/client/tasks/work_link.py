@@ -36,7 +36,6 @@ from coord.client.transport.errors import (
     OutcomeUnknownError,
     SessionExpiredError,
     UnauthenticatedError,
-    UnimplementedError,
 )
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline, retry_pause_s
 from coord.client.types import EndingTask, LostTask
@@ -178,7 +177,7 @@ class WorkLink:
                 self._start(self._close_unless_stopped(self._stream))
 
     async def _close_unless_stopped(self, stream: WorkStream) -> None:
-        """End a stream whose node does not confirm the stop, as older nodes sometimes do not."""
+        """End a stream whose node does not confirm the stop in time."""
         await asyncio.sleep(_STOP_WITHIN_S)
         if stream is self._stream and not stream.stopped:
             message = f"the node did not stop assigning tasks within {_STOP_WITHIN_S:g} s"
@@ -286,8 +285,6 @@ class WorkLink:
     def _note(self, connection: Connection, session: Session, error: CoordError | None) -> None:
         if isinstance(error, SessionExpiredError):
             self._core.keeper.lost(session)
-        elif isinstance(error, UnimplementedError):
-            self._discovery.failed(connection, reachable=True)  # a node of an older version
         elif error is not None and error.reason == "SHUTTING_DOWN":
             self._leave(connection)
         elif error is not None:
@@ -444,7 +441,7 @@ class WorkLink:
 
 def _is_final(error: CoordError) -> bool:
     """Return whether the error is final: neither another node nor a later time would change it."""
-    if isinstance(error, SessionExpiredError | UnimplementedError):
+    if isinstance(error, SessionExpiredError):
         return False
     return isinstance(error, ClientClosedError) or (
         isinstance(error, DefiniteError) and not error.retryable

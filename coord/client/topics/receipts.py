@@ -11,11 +11,10 @@ from coord.client.task_spec import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.tasks.tasks import SUBMIT
 from coord.client.tasks.tracing import traced_send
-from coord.client.transport.errors import CoordError, FailedPreconditionError
+from coord.client.transport.errors import CoordError
 from coord.client.types import SubmittedTask
 from coord.client.values import data_of
 from coord.client.workflows.workflows import SIGNAL_WORKFLOW
-from coord.core.base.levels import RECEIPTS_LEVEL
 from coord.pb.common_pb2 import Receipt, TraceContext
 
 if TYPE_CHECKING:
@@ -25,14 +24,7 @@ _SHOWN: Final = 100  # the newest receipts stay readable
 
 
 async def create_receipts(client: Client, topic: str, keep_ms: int) -> None:
-    """Create the topic for receipts. Call this first, because an older node would ignore them."""
-    level = (await client.cluster.level()).level
-    if level < RECEIPTS_LEVEL:
-        raise FailedPreconditionError(
-            f"receipts need feature level {RECEIPTS_LEVEL}, but the cluster is at level {level}:"
-            " upgrade every node, then run `coord cluster level raise`",
-            "LEVEL_TOO_LOW",
-        )
+    """Create the topic for receipts."""
     await client.topics.create(topic, dedupe_ms=keep_ms, max_messages=_SHOWN)
 
 

@@ -28,7 +28,7 @@ from coord.client.transport.errors import (
 from coord.client.transport.forks import note_use
 from coord.client.transport.patience import Patience
 from coord.client.transport.roots import naming_proxy
-from coord.client.transport.stream import MAX_CALL_BYTES, CallStream, NoStreamsError
+from coord.client.transport.stream import MAX_CALL_BYTES, CallStream
 from coord.common import clock
 from coord.common.records import dataclass
 from coord.security.channels import FIXED_WINDOW, aio_channel
@@ -102,7 +102,6 @@ class Connection:
         self._stream: CallStream | None = None
         self._overflow: list[CallStream] = []  # used while `_stream` is full
         self._bulky: CallStream | None = None
-        self._streams = True  # until the node says that it knows none
         # The node and the client do not trust each other. A stream would wait for its connection,
         # but a call by itself learns the reason at once.
         self._refused = False
@@ -127,7 +126,7 @@ class Connection:
 
     def stand_by(self) -> None:
         """Open the call stream before it is needed, because a busy node is slow to accept one."""
-        if self._streams and not self._refused and self.is_connected:
+        if not self._refused and self.is_connected:
             self._open_stream()
 
     async def call(
@@ -173,8 +172,6 @@ class Connection:
             try:
                 answer = await stream.call(method.path, raw, timeout_s, metadata)
                 return method.response.FromString(answer)
-            except NoStreamsError:
-                self._streams = False
             except CoordError as error:
                 # A stream has a lower limit for responses than a unary call.
                 if not method.bulky or error.reason != "MESSAGE_TOO_LARGE":
@@ -287,7 +284,7 @@ class Connection:
 
     def _stream_for(self, method: ClientMethod[Any, Any]) -> CallStream | None:
         """Return the stream that a call of this method shares, or None if it travels alone."""
-        if method.alone or self._refused or not self._streams:
+        if method.alone or self._refused:
             return None
         if not method.bulky:
             return self._open_stream()

@@ -116,8 +116,8 @@ class Discovery:
         return self.crowding > 1 and connection.address == self._leader and connection.is_connected
 
     def count_sessions(self, sessions: int) -> None:
-        """Adapt to the number of sessions that a node has reported. Older nodes report none."""
-        if not sessions:
+        """Adapt to the number of sessions that a node has reported."""
+        if not sessions:  # it may not have applied the log yet
             return
         self.crowding = min(max(1.0, sessions / CROWD), MAX_CROWDING)
         for connection in self._connections.values():
@@ -331,8 +331,7 @@ class Discovery:
         followers = [one for one, status in usable.items() if status.member.id != leader_id]
         for follower in followers:
             follower.stand_by()
-        able = [one for one in followers if usable[one].HasField("sessions")]
-        return random.choice(able) if able else None, self._leader_term
+        return random.choice(followers) if followers else None, self._leader_term
 
     async def _take_announcement(self, follower: Connection, status: pb.NodeStatusResponse) -> None:
         former, term = self._leader, self._leader_term
@@ -362,8 +361,7 @@ class Discovery:
             return
         for address, node in self._connections.items():
             known = self._statuses.get(address)
-            can_wait = known is None or known.HasField("sessions")  # older nodes cannot
-            if node is not late and can_wait and self._suspect_until.get(address) != math.inf:
+            if node is not late and self._suspect_until.get(address) != math.inf:
                 seen = known.member.term if known and known.leader else 0  # after a reelection
                 self._successors.ask(node, late, max(self._leader_term, seen))
 

@@ -150,7 +150,7 @@ class ClientClosedError(DefiniteError):
 
 
 class UnimplementedError(DefiniteError):
-    """The node runs an older version that does not support the call."""
+    """The node does not support the call."""
 
 
 class LockNotAcquiredError(DefiniteError):

@@ -14,7 +14,6 @@ from coord.client.transport.errors import (
     DeadlineError,
     DefiniteError,
     OutcomeUnknownError,
-    UnimplementedError,
     from_rpc_error,
 )
 
@@ -50,8 +49,7 @@ async def _read(rpc: Any) -> object:
 
 def is_final(error: CoordError) -> bool:
     """Return whether neither another node nor a later time would change this error."""
-    definite = isinstance(error, DefiniteError) and not isinstance(error, UnimplementedError)
-    return definite and not error.retryable
+    return isinstance(error, DefiniteError) and not error.retryable
 
 
 def stream_ended() -> CoordError:

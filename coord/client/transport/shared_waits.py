@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError
 from coord.client.transport.long_polls import LongPolls
-from coord.client.transport.retry import end_of_wait
 from coord.pb import task_pb2 as pb
 
 # These calls share a stream, so tasks that finish together are reported in one message.
@@ -57,8 +56,6 @@ class SharedWaits:
         self._polls = polls
         self._open = 0
         self._unshared = _UNSHARED
-        # Older nodes ignore `shared`. Polls do not wait until a response rules that out.
-        self._is_supported = False
         self._unsent: dict[_Options, list[_Wait]] = {}
         self._groups: dict[asyncio.Task[None], set[_Wait]] = {}
 
@@ -124,7 +121,6 @@ class SharedWaits:
 
     async def _poll(self, waits: Sequence[_Wait], options: _Options) -> None:
         """Poll once, and regroup the waits that continue. `_dissolve` ends any others."""
-        end = end_of_wait(None if self._is_supported else 0)
         try:
             request = pb.WaitTasksRequest(
                 task_ids=[one.task_id for one in waits],
@@ -133,15 +129,14 @@ class SharedWaits:
                 shared=True,
                 accept_pointers=True,
             )
-            reply = await self._polls.poll(WAIT_TASK, request, end, options.timeout_ms)
+            reply = await self._polls.poll(WAIT_TASK, request, None, options.timeout_ms)
         except TypeError, ValueError:
             return  # an ID is not valid text
         except CoordError as error:
             for one in waits:
                 one.end(error if error.retryable else None)
             return
-        self._is_supported = reply.shared
-        refused = reply.unshared_task_ids if reply.shared else request.task_ids
+        refused = reply.unshared_task_ids
         if refused:
             self._unshared = _UNSHARED_IF_REFUSED
         ended: dict[str, pb.TaskInfo | None] = dict.fromkeys([*reply.unknown_task_ids, *refused])

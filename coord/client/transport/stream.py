@@ -33,10 +33,6 @@ MAX_OPEN_CALLS: Final = 8_000  # a node refuses more than 8,192 on one stream
 _MAX_MESSAGE_BYTES: Final = 1024 * 1024
 
 
-class NoStreamsError(UnimplementedError):
-    """A node whose version knows only unary calls. Nothing was done."""
-
-
 class CallStream:
     """One stream on a channel, which is opened when this object is made. `metadata` holds for all
     its calls. While it is `usable`, it takes further calls."""
@@ -66,8 +62,7 @@ class CallStream:
     async def call(
         self, path: str, raw: bytes, timeout_s: float, metadata: tuple[tuple[str, str], ...]
     ) -> bytes:
-        """Return the response. Raises CoordError, or NoStreamsError: make the call in another way
-        then."""
+        """Return the response. Raises CoordError."""
         self._last_number = number = self._last_number + 1
         call = pb.StreamCall(id=number, method=path, request=raw, timeout_ms=int(timeout_s * 1000))
         for key, value in metadata:
@@ -164,17 +159,16 @@ class CallStream:
 
     def _end(self, error: CoordError) -> None:
         self.usable = False
-        self._pending.end(error, error if isinstance(error, NoStreamsError) else None)
+        self._pending.end(error)
         self._cancelled.clear()
 
 
 def _as_end(error: grpc.aio.AioRpcError, *, answered: bool) -> CoordError:
     """Return what the end of the stream means for the calls that were written to it. A node that
     refuses a caller from the start has carried out nothing."""
-    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-        return NoStreamsError("the node does not support call streams", "UNIMPLEMENTED")
     meaning = from_rpc_error(error)
-    refused = isinstance(meaning, UnauthenticatedError | PermissionDeniedError) and not answered
+    refusals = UnauthenticatedError, PermissionDeniedError, UnimplementedError
+    refused = isinstance(meaning, refusals) and not answered
     return meaning if refused or isinstance(meaning, UnavailableError) else _broken()
 
 

@@ -11,13 +11,12 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.tasks.tracing import traced_start
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import CoordError, FailedPreconditionError
+from coord.client.transport.errors import FailedPreconditionError
 from coord.client.transport.retry import end_of_wait
 from coord.client.workflow_types import (
     NodeState,
     StartedWorkflow,
     Workflow,
-    WorkflowState,
 )
 from coord.client.workflows.convert import (
     version_message,
@@ -41,7 +40,6 @@ FORK_WORKFLOW = ClientMethod(
 )
 
 _CLEANUP_WAIT_MS: Final = 10_000
-_RETRIED_AT_ONCE: Final = 200  # dead tasks of one node
 _TRANSIENT: Final = frozenset({"stopping", "handlers"})
 
 _T = TypeVar("_T")
@@ -90,24 +88,13 @@ async def redrive(
     reason: str,
     timeout_ms: Duration | None,
 ) -> int:
-    """Redrive a workflow. An older cluster only retries dead tasks, one node at a time."""
+    """Redrive a workflow."""
 
     def build(header: common_pb2.RequestHeader) -> pb.RedriveWorkflowRequest:
         return pb.RedriveWorkflowRequest(header=header, id=workflow_id, reason=reason)
 
     request = partial(core.write, REDRIVE_WORKFLOW, build, timeout_ms)
-    try:
-        return (await after_cleanup(workflows, request, timeout_ms)).redriven
-    except CoordError as error:
-        if error.reason not in {"LEVEL_TOO_LOW", "UNIMPLEMENTED"}:
-            raise
-        found = await workflows.get(workflow_id, omit_large=True, timeout_ms=timeout_ms)
-        if found.state in {WorkflowState.FAILED, WorkflowState.TIMED_OUT}:
-            raise
-    for node in found.nodes:
-        for _ in range(0, node.asks, _RETRIED_AT_ONCE):
-            await workflows.retry(workflow_id, node.name, reason, timeout_ms=timeout_ms)
-    return sum(node.asks for node in found.nodes)
+    return (await after_cleanup(workflows, request, timeout_ms)).redriven
 
 
 async def fork(

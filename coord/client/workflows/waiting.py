@@ -55,7 +55,7 @@ def started_from(reply: pb.StartWorkflowResponse) -> StartedWorkflow:
 
 
 def revision_of(started: StartedWorkflow) -> int:
-    """Return the revision at which a workflow was created, or 0 if the node did not report it."""
+    """Return the revision at which a workflow was created, or 0 if it is unknown."""
     return getattr(started, "create_revision", 0)
 
 

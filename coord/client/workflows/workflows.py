@@ -22,7 +22,6 @@ from coord.client.transport.errors import (
     FailedPreconditionError,
     NotFoundError,
     PermissionDeniedError,
-    UnimplementedError,
 )
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -410,9 +409,6 @@ class Workflows(Controls):
         async for reply in Pager(self._core, timeout_ms, limit or None, stale).pages(
             LIST_APPROVALS, request, "pending", more="next_revision", **cursor
         ):
-            if (decidable or workflow_id) and not reply.knows_filters:
-                message = "the node runs an older release that cannot filter approvals this way"
-                raise UnimplementedError(message, "UNIMPLEMENTED")
             found += map(pending_from, reply.pending)
         return found
 

@@ -18,7 +18,6 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
-from coord.client.runs.levels import if_supported
 from coord.client.transport.retry import Deadline
 from coord.common.following_wait import FollowingWait
 from coord.common.request_defaults import fill_defaults, fill_dialect
@@ -72,7 +71,7 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     with ExitStack() as until_sent:
         async with lease as client:
             async with uploaded(client, message):
-                ask = partial(_checked_call, client, method, message)
+                ask = partial(_call, client, method, message)
                 until = Deadline(getattr(message, "wait_ms", 0) or 1)
                 calling = ask() if wait is None else wait.run(ask, lambda: until.remaining_ms)
                 if getattr(message, "wait_ms", 0):
@@ -150,16 +149,6 @@ def _draw_token(message: Any) -> Token | None:
     token = new_token(TokenKind.ACCESS)
     message.secret_hash = token.secret_hash
     return token
-
-
-async def _checked_call(client: Client, method: ApiMethod, message: Any) -> Any:
-    core, call = client._core, partial(_call, client, method, message)
-    if isinstance(message, task_pb2.SubmitRequest) and any(t.debounce_ms for t in message.tasks):
-        return await if_supported(core, "debounce", core.deadline(None), call)
-    receipt = getattr(message, "receipt", None)
-    if isinstance(receipt, common_pb2.Receipt) and message.HasField("receipt"):
-        return await if_supported(core, "a receipt", core.deadline(None), call)
-    return await call()
 
 
 async def _call(client: Client, method: ApiMethod, message: Any) -> Any:

@@ -9,7 +9,6 @@ from coord.client import (
     NotFoundError,
     PermissionDeniedError,
     SessionExpiredError,
-    UnimplementedError,
 )
 from coord.web.dashboard.visit import Visit
 
@@ -19,11 +18,11 @@ PAGE_ROWS = 25
 
 
 async def optional(read: Awaitable[T]) -> T | None:
-    """Return None if the user may not read this, it has just disappeared, or the node is too old
-    to provide it. The page then omits that part."""
+    """Return None if the user may not read this, or it has just disappeared. The page then omits
+    that part."""
     try:
         return await read
-    except NotFoundError, PermissionDeniedError, SessionExpiredError, UnimplementedError:
+    except NotFoundError, PermissionDeniedError, SessionExpiredError:
         return None
 
 

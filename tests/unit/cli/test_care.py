@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coord.client.cluster_types import ClusterStatus, FeatureLevel, Member
+from coord.client.cluster_types import ClusterStatus, Member
 from coord.client.transport import errors
 from coord.client.types import QueueInfo, SessionInfo, SubmittedTask, TaskExplanation, TaskState
 from tests.support.cli import Cli, make_member, make_task
@@ -150,7 +150,6 @@ def test_explain_says_why_a_task_is_dead_and_what_to_do(cli: Cli) -> None:
             TaskState.DEAD, "Task t1: it is DEAD.", ("FINISHED", "ATTEMPTS_USED"), 0, 0, 1
         ),
         "journal.read": [],
-        "cluster.level": FeatureLevel(1, 1, {}),
         "tasks.get": make_task(
             state=TaskState.DEAD, attempt=4, lost_leases=1, last_error="Boom: x\n  File y"
         ),

@@ -26,7 +26,11 @@ from coord.client.cluster_types import (
 from coord.client.diagnosis.split_brain import Comparison, History
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.tasks.parked import ParkedCounts
-from coord.client.transport.errors import NotFoundError, PermissionDeniedError, UnimplementedError
+from coord.client.transport.errors import (
+    FailedPreconditionError,
+    NotFoundError,
+    PermissionDeniedError,
+)
 from coord.client.types import QueueInfo, RetentionPolicy
 from coord.pb import task_pb2
 from tests.support.cli import Cli, make_member
@@ -65,7 +69,6 @@ def evidence(
     one = NodeDiagnosis(
         "n1", 50 * GIB, 100 * GIB, 900, "", 8 * GIB, 0, 500, 600, in_days(-97), in_days(3_000)
     )
-    one = replace(one, recent_writes=0)
     healthy = Evidence(
         replace(
             ClusterStatus("c", "n1", 3, 7, members, "n1", GIB, 2 * GIB, backup=HOURLY),
@@ -73,7 +76,7 @@ def evidence(
         ),
         NOW,
         nodes=[one, replace(one, id="n2"), replace(one, id="n3", **(node or {}))],
-        level=FeatureLevel(8, 8, {"n1": 8, "n2": 8, "n3": 8}),
+        level=FeatureLevel(15, 15, {"n1": 15, "n2": 15, "n3": 15}),
         queues=[queue()],
         namespace=NamespaceQuota(5, 0, 500, 0),
     )
@@ -88,7 +91,7 @@ def backed_up(**changes: Any) -> Evidence:
     return evidence(status={"backup": replace(HOURLY, **changes)})
 
 
-def committing(writes: int | None, p90_ms: int = 0) -> Evidence:
+def committing(writes: int, p90_ms: int = 0) -> Evidence:
     """A cluster whose leader has committed so many writes recently."""
     leader, *others = evidence().measured
     leader = replace(leader, recent_writes=writes, commit_delay_p90_us=p90_ms * 1_000)
@@ -202,8 +205,8 @@ FAULTS = [
         "n3: p90 commit delay of 900 ms for 5,000 writes in the last 5 minutes, while it led",
         evidence(node={"recent_writes": 5_000, "commit_delay_p90_us": 900_000}),
     ),
-    ("versions", WARNING, "n3 runs 0.2.0", evidence({"version": "0.2.0"})),
-    ("versions", WARNING, "level is 7", evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": 8}))),
+    ("versions", WARNING, "n3 runs 9.9.9", evidence({"version": "9.9.9"})),
+    ("versions", WARNING, "level is 14", evidence(level=FeatureLevel(14, 15, {"n1": 15}))),
     ("certificates", WARNING, "n3: its certificate expires in 20 d", evidence(expires(20))),
     ("certificates", PROBLEM, "expires in 2 d", evidence(expires(2))),
     ("certificates", PROBLEM, "expired 1 d 0 h ago", evidence(expires(-1))),
@@ -250,12 +253,6 @@ HARMLESS = {
     "equal backup settings": backing_up(),
     "no backup key anywhere": backing_up("n1", "n2", "n3", backup_key_id=""),
     "no backup destination anywhere": backing_up("n1", "n2", "n3", backup_destination=""),
-    **{
-        f"an older release on {node}": backing_up(
-            node, backup_destination=None, backup_key_id="", backup_log_interval_ms=0
-        )
-        for node in ("n1", "n3")
-    },
     "healthy": evidence(),
     "an endpoint that is gone": evidence(comparison=Comparison(SPLIT.histories[:1], ("a:1",))),
     "a busy leader that keeps up": committing(1_000_000, 100),
@@ -266,10 +263,9 @@ HARMLESS = {
     "a schedule that the leader finds on time": evidence(schedules=[schedule(40, state="active")]),
     "an unknown time zone": evidence(schedules=[schedule(40, tz="Mars/Olympus")]),
     "a few slow writes": committing(99, 2_000),
-    "a follower that reports no commit delay": evidence(node={"recent_writes": None}),
     "a manual backup": backed_up(last_unix_ms=in_days(-0.9), interval_ms=0),
-    "an earlier release's compiled core": evidence({"version": "0.3.0+compiled"}),
-    "a member of unknown level": evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": None})),
+    "a build's local version": evidence({"version": "0.3.0+compiled"}),
+    "a member of unknown level": evidence(level=FeatureLevel(14, 15, {"n1": 15, "n2": None})),
     "a one-day certificate": evidence(expires(0.5), {"certificate_begins_unix_ms": in_days(-0.5)}),
     "old dead tasks": evidence(queues=[queue(kept=5, evictable_tasks=4, quota_tasks=5)]),
     "a queue that drops results": evidence(queues=[queue(kept=5, quota_tasks=5, policy=DROPS)]),
@@ -334,10 +330,8 @@ def test_what_was_not_measured_is_never_reported_as_ok() -> None:
         assert [one.status for one in findings if one.check == check] == [Status.SKIPPED]
 
 
-@pytest.mark.parametrize(
-    "given", [committing(None), evidence(nodes=evidence().measured[1:])], ids=["old", "silent"]
-)
-def test_a_leader_without_a_commit_delay_is_not_reported_as_idle(given: Evidence) -> None:
+def test_a_leader_without_a_commit_delay_is_not_reported_as_idle() -> None:
+    given = evidence(nodes=evidence().measured[1:])
     (found,) = [one for one in examine(given) if one.check == "saturation"]
     assert found.status is Status.SKIPPED
     assert "the leader n1 did not report it" in found.message
@@ -412,6 +406,20 @@ def test_dead_and_parked_runs_never_fail_strict(
     assert denied.startswith("skipped parked runs not checked: permission denied")
 
 
+def test_an_unsupported_level_is_reported_once(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+    answering(cli, evidence(level=FeatureLevel(7, 14, {"n1": 14, "n2": 14, "n3": 14})))
+    cli.client.replies["schedules.list"] = FailedPreconditionError("too low", "LEVEL_TOO_LOW")
+    findings = cli("doctor", "-o", "json").json["findings"]
+    (found,) = [one for one in findings if one["status"] != "ok"]
+    assert found["message"] == "this release needs feature level 14, but the cluster is at 7"
+    assert "`coord cluster level raise`" in found["advice"]
+    status = cli("status")
+    assert (status.code, status.err) == (0, f"warning: {found['message']}. {found['advice']}\n")
+
+
 def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     cli = Cli(monkeypatch, capsys)
     assert cli("doctor").code == 3
@@ -421,8 +429,8 @@ def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
     cli.client.replies["auth.list_users"] = PermissionDeniedError("denied", "PERMISSION_DENIED")
     assert "token expiry not checked: permission denied" in cli("doctor").out
     assert cli("doctor", "--strict").code == 0, "the role reader suffices"
-    cli.client.replies["cluster.diagnose"] = UnimplementedError("no such method", "UNIMPLEMENTED")
-    assert "clock skew not checked: the nodes run an older release" in cli("doctor").out
+    cli.client.replies["cluster.diagnose"] = PermissionDeniedError("denied", "PERMISSION_DENIED")
+    assert "clock skew not checked: permission denied" in cli("doctor").out
     assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
 
     answering(cli, evidence(counts=[ObjectCount("queues", 9, 10)]))

@@ -7,7 +7,7 @@ import io
 import json
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 import pytest
 
@@ -16,7 +16,6 @@ from coord.client import (
     AuditRecord,
     Binding,
     CallerIdentity,
-    FailedPreconditionError,
     NewToken,
     Role,
     Rule,
@@ -231,17 +230,3 @@ def test_the_first_record_that_is_wrong_is_named(cli: Cli, tmp_path: Path) -> No
     assert (found.code, "between records 3 and 4" in found.err) == (1, True)
     file.write_text("{}\n")
     assert "line 1 of" in cli("audit", "verify", str(file)).err
-
-
-def test_a_cluster_that_cannot_compare_revisions_changes_users_too(cli: Cli) -> None:
-    too_low = FailedPreconditionError("too low", "LEVEL_TOO_LOW", {})
-    cli.client.replies["auth.get_user"] = ANN
-    cli.client.replies["auth.put_user"] = lambda *_, **options: (
-        _raise(too_low) if "expected_revision" in options else ANN
-    )
-    assert cli("user", "disable", "ann").code == 0
-    assert "too low" in cli("user", "set", "ann", "--no-roles", "--revision", "4").err
-
-
-def _raise(error: Exception) -> NoReturn:
-    raise error

@@ -46,7 +46,7 @@ def create(root, tmp_path, monkeypatch, capsys):
         ("ssh://host/c", GIT | {"subdirectory": "a"}, "git+ssh://host/c@abc123#subdirectory=a"),
         ("https://host/c.whl?token=SECRET#SECRET", {}, "https://host/c.whl"),
         ("file://PATH", {}, "file://PATH"),
-        ("file://PATH", GIT, "git+file://localhostPATH@abc123"),
+        ("file://PATH", GIT, "git+file://PATH@abc123"),
     ],
 )
 def test_the_recorded_url_is_used_without_credentials(create, root, url, more, expected):

@@ -28,7 +28,7 @@ from coord.client import (
     WorkerExplanation,
     WorkerInfo,
 )
-from coord.client.transport.errors import NotFoundError, SessionExpiredError, UnimplementedError
+from coord.client.transport.errors import NotFoundError, SessionExpiredError
 from tests.support.cli import Cli, make_task
 
 LIMIT = LimitInfo("openai", 4, 1, Rate(10, 1_000, 1), None, 0, None, "", 0, 0)
@@ -260,12 +260,6 @@ def test_a_client_with_an_offer_is_a_worker_too(cli: Cli) -> None:
     assert (first["id"], first["ttl_ms"]) == ("5", None)
     assert (second["id"], second["ttl_ms"]) == ("7", 15_000)
     assert "script" in cli("worker", "list").out
-
-
-def test_workers_are_listed_by_an_older_node(cli: Cli) -> None:
-    cli.client.replies |= {"sessions.list": [SESSION], "workers.list": UnimplementedError("no")}
-    (found,) = cli("worker", "list", "-o", "json").json["workers"]
-    assert (found["busy"], found["types"], found["resources"]) == (2, [], {})
 
 
 def test_a_worker_is_drained_and_takes_part_again(cli: Cli) -> None:

@@ -57,7 +57,8 @@ async def test_a_leader_that_serves_other_calls_is_neither_probed_nor_left(delay
             await asyncio.wait({write}, timeout=0.3)
         await write
         assert [node.count(PUT) for node in nodes] == [attempts, 0]
-        assert [node.count(NODE_STATUS) for node in nodes] == [1, 1]
+        assert nodes[0].count(NODE_STATUS) == 1
+        assert [one.wait_ms for one in nodes[1].calls[NODE_STATUS.path]].count(0) == 1
 
 
 async def test_any_response_keeps_the_connection_while_a_probe_is_late():

@@ -12,9 +12,9 @@ from coord.client import (
     Breaker,
     Budget,
     Client,
-    FailedPreconditionError,
     LimitInfo,
     NotFoundError,
+    PermissionDeniedError,
     QueueForWorker,
     Rate,
     ResourceInfo,
@@ -105,16 +105,15 @@ async def test_an_offer_is_declared_and_again_with_every_session() -> None:
         assert not offers[0].HasField("slots")
 
 
-async def test_below_its_level_a_cluster_goes_without_an_offer() -> None:
-    too_low = refuse(grpc.StatusCode.FAILED_PRECONDITION, "LEVEL_TOO_LOW")
+async def test_a_new_session_goes_without_an_offer_that_is_refused() -> None:
+    denied = refuse(grpc.StatusCode.PERMISSION_DENIED, "PERMISSION_DENIED")
     async with fake_cluster() as (node,), Client(node.address) as client:
-        node.next_calls(SET_WORKER, too_low)
-        with pytest.raises(FailedPreconditionError) as error:
+        node.next_calls(SET_WORKER, denied)
+        with pytest.raises(PermissionDeniedError):
             await client.workers.offer(types=["t"])
-        assert error.value.reason == "LEVEL_TOO_LOW"
         await client.workers.offer(types=["t"])
         node.store.sessions.clear()
-        node.next_calls(SET_WORKER, too_low)
+        node.next_calls(SET_WORKER, denied)
         await client.tasks.submit("q")
 
 

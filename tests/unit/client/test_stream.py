@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from typing import Any
 
 import grpc
@@ -68,21 +69,11 @@ async def test_calls_of_one_turn_travel_in_one_message() -> None:
     await server.stop(None)
 
 
-async def test_a_node_without_streams_is_called_the_plain_way() -> None:
-    async with fake_cluster() as (node,):
-        node.streams = False
-        async with client_of([node]) as client:
-            await asyncio.gather(*(client.kv.put(f"k{n}", "v") for n in range(10)))
-            task = await client.tasks.submit("q", b"x")
-        assert task.task_id
-        assert node.store.count(PUT) == node.count(PUT) == node.alone[PUT.path] == 10
-
-
 async def test_all_but_large_requests_share_the_stream() -> None:
     async with fake_cluster() as (node,), client_of([node]) as client:
         await client.kv.put("k", "v")
         assert node.alone[PUT.path] == 0
-        await client.tasks.submit_many([TaskSpec("q", bytes(300 * 1024))])
+        await client.tasks.submit_many([TaskSpec("q", os.urandom(300 * 1024))])
         assert node.alone[SUBMIT.path] == node.count(SUBMIT) == 1
 
 

@@ -29,8 +29,6 @@ from coord.node.rpc.services.context import Backend
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.pages import Shell
-from tests.support.rpc import local_node
-from tests.support.virtual_time import on_virtual_time
 
 DATA = random.Random(1).randbytes(2 * CHUNK_BYTES + 5)
 
@@ -170,13 +168,6 @@ async def test_blobs_count_against_the_quota_of_their_namespace() -> None:
         await client.blobs.delete("a")
         await cluster.advance(1)
         await client.blobs.put("b", DATA)
-
-
-@on_virtual_time
-async def test_an_old_feature_level_refuses_a_large_value_and_names_the_remedy() -> None:
-    async with local_node(level=7) as node, Client(node.address) as client:
-        with pytest.raises(InvalidArgumentError, match="raise its feature level"):
-            await client.blobs.upload_value(DATA * 3, queue="q")
 
 
 async def test_concurrent_uploads_put_one_chunk_at_a_time_into_the_log(

@@ -12,9 +12,7 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, as_completed, gather
 from coord.client import DeadlineError, TaskFailedError, TaskFilter, TaskState, WorkflowFailedError
 from coord.testing import LocalCluster, crash_everywhere
-from tests.support.agentnode import FakeClient, running_worker
 from tests.support.pages import Page
-from tests.support.waiting import eventually
 
 agent = Agent()
 log = []
@@ -430,14 +428,6 @@ async def test_the_examples_of_the_guide_work():
         assert (child.type, child.payload) == ("search", b'{"query":"raft","limit":3}')
         await cluster.client.tasks.complete(child, b'["a paper"]')
         assert await research.result() == ["a paper"]
-
-
-async def test_below_level_8_a_call_names_the_remedy():
-    client = FakeClient()
-    task = client.tasks.add(type="both")
-    async with running_worker(client, agent.registry, lease_ttl_ms=60_000):
-        await eventually(lambda: task.state == "dead")
-    assert "coord cluster level raise" in str(task.errors[0])
 
 
 @agent.task(retry=Retry(1))

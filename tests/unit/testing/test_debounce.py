@@ -15,13 +15,9 @@ from coord.client import (
     InvalidArgumentError,
     TaskState,
 )
-from coord.node.rpc.services.tasks.service import TaskService
-from coord.pb.task_pb2 import SubmitRequest
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
-from tests.support.rpc import local_node
-from tests.support.virtual_time import on_virtual_time
-from tests.support.web import call, events_in, refusal, web_client
+from tests.support.web import call, events_in, web_client
 
 RULE = Debounce(key("doc"), quiet_ms=timedelta(seconds=10), max_wait_ms=30_000)
 
@@ -326,27 +322,6 @@ async def test_contradictory_options_are_refused(cluster):
     with pytest.raises(InvalidArgumentError, match="needs a concurrency_key"):
         await cluster.client.tasks.submit("q", debounce_ms=1)
     assert await (await index.options(debounce_ms=0).submit("a", 1)).status() is TaskState.READY
-
-
-@on_virtual_time
-async def test_an_older_leader_does_not_get_to_ignore_it(monkeypatch):
-    submit = TaskService.submit
-
-    async def ignore_debounce(self, request):
-        message = request.parse(SubmitRequest)
-        for task in message.tasks:
-            task.debounce_ms = 0
-        return await submit(self, request.with_request(message))
-
-    monkeypatch.setattr(TaskService, "submit", ignore_debounce)
-    async with local_node(level=8) as node, Client(node.address) as client:
-        await client.cluster.raise_level(8)
-        with pytest.raises(CoordError, match="level 9"):
-            await client.tasks.submit("q", concurrency_key="k", debounce_ms=1)
-        async with web_client(node.address) as http:
-            body = {"tasks": [{"queue": "q", "debounce_ms": 1}]}
-            assert (await refusal(http, "Tasks/Submit", body))[1] == "LEVEL_TOO_LOW"
-        assert not await client.tasks.list()
 
 
 @pytest.mark.long

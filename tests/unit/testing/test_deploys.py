@@ -40,7 +40,7 @@ def mailer(attempts=1, version="", text=str, threaded=False, **fields):
     return SimpleNamespace(agent=agent, Draft=draft, send=send, reply=agent.workflow()(reply))
 
 
-GOOD, BAD = mailer(), mailer(tone=(str, ...))
+GOOD = mailer()
 HI = GOOD.Draft(text="hi")
 
 

@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 
 from agentnode import Agent, Context, Node, Result
-from coord.client import Client, FailedPreconditionError
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.client import Client
 from coord.core.boards import history
 from coord.core.boards.state import board_store
 from coord.testing import LocalCluster
@@ -72,16 +71,6 @@ def chain() -> Node[Any]:
 def branches() -> Node[Any]:
     early, late = append.node("early").named("early"), append.node("late", 1).named("late")
     return append.node("join").named("join").after(early, late)
-
-
-@agent.task()
-async def peek(ctx: Context) -> Any:
-    return await ctx.board.get("words")
-
-
-@agent.workflow()
-def pair() -> Node[Any]:
-    return peek.node().after(append.node("b", 1).named("b").after(append.node("a").named("a")))
 
 
 @pytest.mark.slow
@@ -147,19 +136,6 @@ async def test_a_fork_of_a_copied_board_warns_too(
     assert (store.size, len(store.history), store.summaries) == (0, 0, {})
 
 
-async def test_level_9_refuses_a_board_that_it_cannot_reconstruct(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 9)
-    async with LocalCluster() as cluster:
-        await cluster.client.cluster.raise_level(9)
-        cluster.work(agent)
-        source = await branches.start(id="w")
-        await source.result()
-        with pytest.raises(FailedPreconditionError, match="coord board set --workflow 'w' 'words'"):
-            await source.fork("early")
-
-
 @pytest.mark.parametrize("bound", ["MAX_ROWS", "MAX_BYTES"])
 async def test_a_full_history_refuses_neither_forks_nor_writes(
     cluster: LocalCluster,
@@ -223,26 +199,3 @@ async def test_the_writes_of_loops_and_handlers_are_undone(cluster: LocalCluster
     for node in "loop", "last":
         assert await (await source.fork(node)).result() == 4
     assert await cluster.client.boards.of_workflow("w").get("total") == 100
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seconds", [0.5, 5])
-async def test_a_write_from_before_the_upgrade_is_copied_with_a_warning(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, seconds: float
-) -> None:
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
-    async with LocalCluster() as cluster:
-        await cluster.client.cluster.raise_level(8)
-        cluster.work(agent)
-        source = await pair.start(id="w")
-        await cluster.advance(seconds)
-        cluster._replicator._highest_level = HIGHEST_LEVEL
-        await cluster.client.cluster.raise_level()
-        assert await source.result() == ["a", "b"]
-        assert await (await source.fork("peek")).result() == ["a", "b"]
-        assert warnings_in(caplog) == []
-        assert await (await source.fork("a")).result() == ["a", "b", "a", "b"]
-        assert len(warnings_in(caplog)) == 1
-        await cluster.client.boards.of_workflow("w").set("words", [])
-        assert await (await source.fork("a")).result() == ["a", "b"]
-        checked_state(cluster)

@@ -249,27 +249,6 @@ async def test_all_messages_since_the_restart_are_dead_letters(cluster: LocalClu
     assert (await mailboxes.request("sum", 0)).json() == 7
 
 
-async def test_agents_from_before_the_upgrade_keep_their_state(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
-    async with LocalCluster(seed=1) as cluster:
-        await cluster.client.cluster.raise_level(8)
-        shop = Shop(cluster)
-        cluster.work(shop.agent)
-        await shop.send("lost", "bad", "tea")
-        dead = await shop.dead()
-        assert await shop.letters() == []
-        cluster._replicator._highest_level = 9
-        await cluster.client.cluster.raise_level(9)
-        await shop.send("worse")
-        shop.broken.clear()
-        await shop.tasks.retry(dead)
-        assert await shop.add("jam") == ["tea", "bad", "jam"]
-        assert await shop.letters() == ["worse"]
-        checked_state(cluster)
-
-
 @pytest.mark.slow
 async def test_a_failed_request_raises_in_clients_and_handlers(shop: Shop) -> None:
     agent, began = Agent(), shop.cluster.now

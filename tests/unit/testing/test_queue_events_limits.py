@@ -5,11 +5,9 @@ import json
 import pytest
 
 from agentnode import Agent, Context, PermanentError, QueueEvent, approve
-from agentnode.handler.adapters import ask_person
 from coord.client import (
     Budget,
     Client,
-    FailedPreconditionError,
     InvalidArgumentError,
     PermissionDeniedError,
     TaskState,
@@ -19,7 +17,6 @@ from tests.support.deployments import checked_cluster
 from tests.support.doctor import findings_of
 from tests.support.pages import Shell
 from tests.support.queue_events import published, story
-from tests.support.web import web_client
 from tests.unit.testing.test_erase import erase, rows_with
 
 
@@ -147,36 +144,6 @@ async def test_events_need_the_rights_of_the_user_who_set_the_topic():
         await kill(admin)
         assert await story(cluster) == ["run.dead"] * 2
         assert await drops(admin) == (0, "")
-
-
-async def test_events_begin_once_the_level_is_raised(monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 9)
-    app = Agent()
-
-    @app.task()
-    async def ask(ctx: Context) -> None:
-        ask_person(ctx, "go")
-        await ctx.wait("go")
-
-    async with checked_cluster() as cluster, web_client(cluster.client.endpoints) as http:
-        await cluster.client.cluster.raise_level(9)
-        with pytest.raises(FailedPreconditionError, match="events_topic needs feature level 10"):
-            await cluster.client.queues.configure("q", events_topic="events")
-        body = {"queue": "q", "events_topic": "events"}
-        refused = await http.post("/coord.v1.Tasks/SetQueue", json=body)
-        assert "events_topic needs feature level 10" in refused.text
-        cluster.work(app)
-        early = await ask.submit()
-        await cluster.advance(1)
-        assert rows_with(cluster, "$question") == []
-        cluster._replicator._highest_level = 10
-        await cluster.client.cluster.raise_level(10)
-        await cluster.client.queues.configure("default", events_topic="events")
-        await early.signal("go")
-        await ask.submit()
-        assert await story(cluster) == ["approval.pending go"]
-        assert (await http.post("/coord.v1.Tasks/SetQueue", json=body)).status_code == 200
-        assert (await cluster.client.queues.get("q")).events_topic == "events"
 
 
 @pytest.mark.parametrize("topic", ["mailbox/a", "a\nb", "x" * 257])

@@ -68,18 +68,6 @@ async def test_a_worker_starts_only_if_it_agrees_with_the_operators_topic():
         await deploy("new")
 
 
-async def test_a_worker_does_not_start_below_the_feature_level(monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 9)
-
-    async def deploy():
-        async with checked_cluster() as cluster:
-            await cluster.client.cluster.raise_level(9)
-            await start(cluster, application()[0])
-
-    with pytest.raises(WorkerRefusedError, match="coord cluster level raise"):
-        await deploy()
-
-
 async def test_events_survive_the_retirement_of_a_workers_user():
     async with checked_cluster(roles=["worker"]) as cluster:
         admin = cluster.client

@@ -21,9 +21,8 @@ FOLLOW = {"follow_replaced": True}
 
 
 @asynccontextmanager
-async def served(level=10):
-    async with local_node(level=level) as node, Client(node.address) as client:
-        await client.cluster.raise_level(level)
+async def served():
+    async with local_node() as node, Client(node.address) as client:
         yield node, client
 
 
@@ -104,30 +103,29 @@ async def test_output_follows_a_burst_and_resumes_at_a_position_of_the_successor
         assert (plain.merged_into, plain.end.state) == ("", task_pb2.TASK_STATE_CANCELLED)
 
 
-@pytest.mark.parametrize(("level", "follows"), [(10, True), (10, False), (9, True)])
+@pytest.mark.parametrize("follows", [True, False])
 @on_virtual_time
-async def test_writes_reach_the_successor_only_with_the_flag_at_level_10(level, follows):
-    async with served(level) as (_, client):
+async def test_writes_reach_the_successor_only_with_the_flag(follows):
+    async with served() as (_, client):
         first, *_, last = await burst(client, 40)
         named = {"task_id": first, "follow_replaced": follows}
         signal = wait_pb2.SignalRequest(name="go", signal_id="a", **named)
         for method, request in (SIGNAL, signal), (CANCEL_TASK, CANCEL_TASK.request(**named)):
             call = client._core.caller.call(method, request, client._core.deadline(None))
-            if level == 10 and follows:
+            if follows:
                 await call
             else:
                 with pytest.raises(CoordError, match=r"already|has replaced"):
                     await call
         reached = [one.signal for one in await client.journal.read(last)]
-        expected = (["go"], True) if level == 10 and follows else ([], False)
+        expected = (["go"], True) if follows else ([], False)
         assert (reached, (await client.tasks.get(last)).finished) == expected
 
 
-@pytest.mark.parametrize(("level", "size"), [(9, 40), (10, LIMITS.max_batch_items + 2)])
 @on_virtual_time
-async def test_the_client_continues_where_the_node_stops(level, size):
-    async with served(level) as (_, client):
-        first, *_, last = await burst(client, size)
+async def test_the_client_continues_where_the_node_stops():
+    async with served() as (_, client):
+        first, *_, last = await burst(client, LIMITS.max_batch_items + 2)
         cancel = CANCEL_TASK.request(task_id=first, **FOLLOW)
         with pytest.raises(CoordError, match="has replaced"):
             await client._core.caller.call(CANCEL_TASK, cancel, client._core.deadline(None))

@@ -113,16 +113,3 @@ async def test_a_fork_has_inherited_what_its_source_has(cluster):
     await cluster.advance(days=2)
     check_state(cluster)
     assert not await cluster.client.tasks.list()
-
-
-async def test_level_9_moves_only_direct_children_to_the_next_depth(monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 9)
-    async with checked_cluster() as cluster:
-        await cluster.client.cluster.raise_level(9)
-        await cluster.client.limits.set("slot", slots=1, by="tenant")
-        cluster.work(agent, slots=20)
-        direct = await run.submit(["task bob", "holder", "holder bob", "holder"])
-        assert await direct.result(timeout_ms=60_000) == "done"
-        blocked = await run.submit(PATHS[0].split(", "))
-        await cluster.advance(minutes=1)
-        assert (await blocked.status()).name == "CLAIMED"

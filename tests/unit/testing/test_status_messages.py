@@ -96,20 +96,6 @@ async def test_a_cleanup_that_never_ends_is_reported_after_a_minute(cluster, mon
     assert late == ["handler has ended, but its cleanup has not finished and keeps its slot"]
 
 
-async def test_a_lost_lease_uses_an_attempt_at_level_0(monkeypatch) -> None:
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 0)
-    async with dashboard() as user:
-        client = user.cluster.client
-        run = Shell(client.endpoints).run
-        task_id = (await client.tasks.submit("q", b"", max_attempts=1)).task_id
-        await client.tasks.claim(["q"], lease_ttl_ms=1_000)
-        await user.cluster.advance(5)
-        assert re.search("attempts:? +1 of 1", await run(f"coord task explain {task_id}"))
-        assert re.search("attempt:? +1 of 1", await run(f"coord task get {task_id}"))
-        assert re.search("dead .* 1/1 ", await run("coord task list"))
-        assert "0 of 1" not in (await user.get("task", id=task_id)).text
-
-
 async def test_the_list_names_a_limit_and_drops_the_error_of_a_completed_task(cluster):
     tasks = cluster.client.tasks
     await cluster.client.limits.set("tokens", budget=Budget(10))

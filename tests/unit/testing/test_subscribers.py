@@ -188,20 +188,6 @@ async def test_only_a_new_topic_gets_a_new_subscription(cluster: LocalCluster) -
     assert seen == [1, 2]
 
 
-async def test_an_older_cluster_starts_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 8)
-    agent, seen = recorder()
-    async with LocalCluster() as cluster:
-        await cluster.client.cluster.raise_level(8)
-        await publish(cluster, 1)
-        with capture_logs() as logs:
-            cluster.work(agent)
-            await cluster.advance(60)
-        assert (await cluster.client.topics.get("orders")).subscriptions[0].lag == 1
-    assert seen == []
-    assert "needs feature level 9" in str(logs)
-
-
 @pytest.mark.parametrize(
     ("options", "advice"),
     [

@@ -28,8 +28,6 @@ from coord.core.topics.state import topic_tables
 from coord.node.runtime import state_quota
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
-from tests.support.rpc import local_node
-from tests.support.virtual_time import on_virtual_time
 
 
 async def offsets(cluster: LocalCluster, topic: str = "t") -> list[int]:
@@ -305,12 +303,3 @@ async def test_bad_input_names_its_cause_and_stores_nothing() -> None:
             with pytest.raises((CoordError, ValueError), match=cause):
                 await call
         assert not topic_tables(checked_state(cluster)).size
-
-
-@on_virtual_time
-async def test_a_cluster_below_the_feature_level_says_so() -> None:
-    async with local_node(level=7) as node, Client(node.address) as client:
-        topics = client.topics
-        for call in (topics.publish("t", 1), topics.read("t"), topics.fetch("t", "s")):
-            with pytest.raises(FailedPreconditionError, match="feature level 8"):
-                await call

@@ -15,8 +15,6 @@ from coord.integrations import bodies
 from coord.integrations.webhooks import Send, Signal, Start, webhook_app
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
-from tests.support.rpc import local_node
-from tests.support.virtual_time import on_virtual_time
 from tests.support.webhooks import SECRET, deliver, github_headers, post
 
 TARGETS = ["body", "start", "send", "signal"]
@@ -293,21 +291,6 @@ async def test_mistakes_in_the_declaration():
             endpoint(target, **options)
     with pytest.raises(TypeError, match="must return Start"):
         await deliver(endpoint(lambda event: event.data), {})
-
-
-@on_virtual_time
-async def test_an_older_cluster_accepts_nothing():
-    shop = Shop()
-    async with (
-        local_node(level=8) as node,
-        Client(node.address) as client,
-        shop.agent.connect(client),
-    ):
-        await client.cluster.raise_level(8)
-        response = await deliver(endpoint(shop.note), 1)
-        assert response.status_code == 503
-        assert "LEVEL_TOO_LOW" in response.text
-        assert not await client.queues.list()
 
 
 @pytest.mark.slow

@@ -13,7 +13,6 @@ from coord.client import (
     NotFoundError,
     PendingDecision,
     PermissionDeniedError,
-    UnimplementedError,
     Workflow,
     WorkflowNode,
 )
@@ -44,14 +43,14 @@ class Evidence(NamedTuple):
 @section.page("approvals", title="Approvals", refresh_ms=5_000)
 async def approvals(visit: Visit) -> dict[str, object]:
     name, everyone = visit.text("name"), visit.text("show") == "all"
-    listing, hides_workflows = visit.client.workflows.approvals, False
+    hides_workflows = False
     of_tasks = await optional(
         visit.client.tasks.approvals(type=name, limit=_LISTED + 1, decidable=not everyone)
     )
     try:
-        found = await listing(name, limit=_LISTED + 1, decidable=not everyone)
-    except UnimplementedError:  # during an upgrade
-        found, everyone = await listing(name, limit=_LISTED + 1), True
+        found = await visit.client.workflows.approvals(
+            name, limit=_LISTED + 1, decidable=not everyone
+        )
     except PermissionDeniedError:
         if of_tasks is None:
             raise

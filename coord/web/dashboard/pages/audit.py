@@ -42,9 +42,8 @@ async def audit(visit: Visit) -> dict[str, object]:
     search, outcome, before = visit.text("search"), visit.text("outcome"), visit.number("before")
     start = await visit.client.auth.audit(limit=1)
     oldest = start.records[0].number if start.records else 0
-    end = min(before or 2**63, start.last_number + 1) if start.last_number else before or 2**63
-    # An older node does not report the last number, so its whole log is read.
-    everything = visit.text("verify") == "all" or not start.last_number
+    end = min(before or 2**63, start.last_number + 1)
+    everything = visit.text("verify") == "all"
     after, scan = 0 if everything else max(0, end - 1 - _SCANNED), Scan()
     while after + 1 < end:
         page = await visit.client.auth.audit(after=after)

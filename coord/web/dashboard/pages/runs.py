@@ -46,7 +46,6 @@ class _Listing(NamedTuple):
     next_before: int | str = ""
     gaps: Sequence[HistoryGap] = ()
     enabled: bool = True
-    roots: bool = False
 
 
 @section.page("runs", title="Runs")
@@ -110,7 +109,7 @@ async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
         )
         for task, preview, awaited in page.rows
     ]
-    return _Listing(rows, page.next_before, roots=page.roots)
+    return _Listing(rows, page.next_before)
 
 
 async def _workflows(visit: Visit, where: RunFilter) -> _Listing:
@@ -170,7 +169,7 @@ async def _history(visit: Visit, where: RunFilter) -> _Listing:
         roots=_wants_roots(visit, where),
         summarize=True,
     )
-    page, previews, roots = await summarize_history(visit.client, request)
+    page, previews = await summarize_history(visit.client, request)
     rows = [
         _Row(
             run.id,
@@ -187,4 +186,4 @@ async def _history(visit: Visit, where: RunFilter) -> _Listing:
         )
         for run, preview in zip(page.runs, previews, strict=True)
     ]
-    return _Listing(rows, page.next_before, page.gaps, page.enabled, roots)
+    return _Listing(rows, page.next_before, page.gaps, page.enabled)

@@ -27,7 +27,6 @@ from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice
 from coord.client.diagnosis.notable import findings_in, is_notable
 from coord.client.diagnosis.releases import pinned_notice
-from coord.client.diagnosis.runs import counts_lost_leases
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
@@ -81,7 +80,6 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
-        "counts_lost": await counts_lost_leases(visit.client, [live] if live else []),
         "retry": failure and recovery(visit, failure),
         "latest": _latest_remedy(visit, live, failure),
         "signal": explain.signal_remedy("task", task.id),

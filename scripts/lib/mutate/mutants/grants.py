@@ -101,7 +101,11 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _CLEANUP,
     ),
     mutant(
-        "cleanup-is-tried-once", _CONTENDERS, "if self._is_final(error):", "if error:", _CLEANUP
+        "cleanup-is-tried-once",
+        _CONTENDERS,
+        "if not (error.retryable or isinstance(error, (IndefiniteError, *_REFUSALS))):",
+        "if error:",
+        _CLEANUP,
     ),
     mutant(
         "cleanup-releases-an-earlier-grant",

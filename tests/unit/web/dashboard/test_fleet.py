@@ -6,12 +6,11 @@ import random
 import pytest
 
 from agentnode import Agent, Context
-from coord.client import Client, Parent, TaskFilter, TaskSpec, UnimplementedError
-from coord.client.tasks.listing import list_roots, summarize_tasks
+from coord.client import Client, Parent, TaskFilter, TaskSpec
+from coord.client.tasks.listing import summarize_tasks
 from coord.core.base import sharded
 from coord.core.children import roots
 from coord.node.rpc.call import Call
-from coord.pb import task_pb2
 from coord.web.dashboard.summaries import brief
 from coord.workflow.builder import WorkflowBuilder
 from tests.support.dashboard import dashboard
@@ -214,7 +213,7 @@ async def test_skipping_children_misses_no_root(monkeypatch, seed):
         await user.cluster.advance(5)
         found, before = [], ""
         while before or not found:
-            rows, before, _ = await summarize_tasks(
+            rows, before = await summarize_tasks(
                 client, TaskFilter(), roots=True, limit=7, before=before
             )
             found += [one.task.task_id for one in rows]
@@ -277,20 +276,3 @@ async def test_the_command_gets_the_waits_of_many_runs_with_few_requests(request
         tasks = json.JSONDecoder().raw_decode(listed)[0]["tasks"]
         pair = [[{"kind": kind, "name": "", "task_id": ""}] for kind in ("worker", "timer")]
         assert [one["awaited"] for one in tasks] == pair * (70 if "after" in options else 75)
-
-
-async def test_a_node_that_ignores_the_filter_is_noticed(monkeypatch):
-    def parse_as_before(call, kind, parse=Call.parse):
-        request = parse(call, kind)
-        if kind is task_pb2.ListTasksRequest:
-            request.roots = False
-        return request
-
-    monkeypatch.setattr(Call, "parse", parse_as_before)
-    async with dashboard() as user:
-        await parent_in(client := user.cluster.client, "parents")
-        assert "All tasks are listed" in (await user.get("runs")).text
-        with pytest.raises(UnimplementedError, match="omit --roots"):
-            await list_roots(
-                client, queue="", states=[], limit=1, after="", omit_large=True, stale=None
-            )
