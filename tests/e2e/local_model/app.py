@@ -34,7 +34,8 @@ OPENAI: Any = {**ANTHROPIC, "base_url": f"{ANTHROPIC['base_url']}/v1"}
 
 if os.environ.get("PLANTED_BUGS"):
     usage._is_chat_openai = lambda _: False  # a graph does not ask for the usage of a stream
-    Spending.follows_requests = False  # the cluster does not learn of open requests
+    _add_call = Spending.add_call  # the cluster learns only of billed calls, which have no kind
+    Spending.add_call = lambda self, call, **how: "kind" in call or _add_call(self, call, **how)
 
 agent = Agent(strict=True)
 
