@@ -17,6 +17,7 @@ from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.registry import Handler
 from agentnode.replay.choosing import dry_run_class, rule_set, shows_strict_rules
 from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.execution.escaping import Raised
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.exceptions import chain_of
 from agentnode.replay.journal.inputs.capture import input_of
@@ -54,6 +55,18 @@ class _Journal:
         return []
 
 
+class _Raised(Raised):
+    """Notes whether the handler has ended with a closed client's error, even a wrapped one."""
+
+    is_of_closed_client = False
+
+    def clear(self) -> None:
+        if self.escaped is not None:
+            chain = chain_of(self.escaped)
+            self.is_of_closed_client = any(isinstance(one, ClientClosedError) for one in chain)
+        super().clear()
+
+
 class _NoWarnings(TaskWarnings):
     def warn(self, held: HeldTask, subject: str, text: str) -> None:
         """Leave warnings to the workers."""
@@ -83,6 +96,7 @@ async def attempt(
     context = contextvars.copy_context()
     context.run(on_refused_write.set, lambda: None)
     made = Attempt(context.run(_new_run, handler, held, services, recording, previews))
+    made.run.raised = raised = _Raised(held, made.run.journal)
     if not previews and any(one.input for one in recording.journal):
         made.run.describe = functools.partial(_input_of, handler)
     task = asyncio.create_task(_run(handler, made, previews))
@@ -97,7 +111,7 @@ async def attempt(
         held.drop_callbacks()
     if task.done():
         made.outcome = Stopped() if task.cancelled() else task.result()
-    if client is None and _has_failed_on_client(made):
+    if client is None and isinstance(made.outcome, Failed) and raised.is_of_closed_client:
         made.obstacle = _READS
     if recording.lacks_baggage and handler.middleware:
         _blame_baggage(made)
@@ -115,14 +129,6 @@ def _new_run(
     strict = handler.strict if found is None else found
     rules = rule_set(strict, handler.source, handler.function)
     return dry_run_class(strict)(held, services, rules, recording, previews)
-
-
-def _has_failed_on_client(made: Attempt) -> bool:
-    """Return whether the handler has raised the closed client's error, or has wrapped it."""
-    error = made.run.raised.escaped
-    if error is None or not isinstance(made.outcome, Failed):
-        return False
-    return any(isinstance(one, ClientClosedError) for one in chain_of(error))
 
 
 def _blame_baggage(made: Attempt) -> None:
