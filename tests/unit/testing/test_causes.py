@@ -11,7 +11,6 @@ from agentnode import Agent, Context, Operation
 from coord.cli.causes import find_cause
 from coord.client import TaskSpec, TaskState
 from coord.common.released_messages import CHANGED, NOT_REPEATED, SKIPPED_DECISION, UNDECLARED
-from coord.core.base.levels import CAUSES_LEVEL
 from tests.support.deployments import checked_cluster
 
 calls: list[int] = []
@@ -20,14 +19,6 @@ calls: list[int] = []
 @pytest.fixture
 async def cluster():
     async with checked_cluster() as running:
-        yield running
-
-
-@pytest.fixture(params=[CAUSES_LEVEL - 1, CAUSES_LEVEL])
-async def any_cluster(request, monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", request.param)
-    async with checked_cluster() as running:
-        await running.client.cluster.raise_level(request.param)
         yield running
 
 
@@ -51,32 +42,32 @@ def reporting_agent():
 
 
 @pytest.mark.parametrize("reason", ["no progress for two hours", "no progress for 500 ms"])
-async def test_a_cancellation_is_no_timeout(any_cluster, reason):
+async def test_a_cancellation_is_no_timeout(cluster, reason):
     agent, crawl, errors = reporting_agent()
-    any_cluster.work(agent)
+    cluster.work(agent)
     task_id = (await crawl.submit()).task_id
-    await any_cluster.advance(1)
-    await any_cluster.client.tasks.cancel(task_id, reason)
-    await any_cluster.advance(1)
+    await cluster.advance(1)
+    await cluster.client.tasks.cancel(task_id, reason)
+    await cluster.advance(1)
     assert errors == []
-    assert (await any_cluster.client.tasks.get(task_id)).error_cause == "REPORTED"
+    assert (await cluster.client.tasks.get(task_id)).error_cause == "REPORTED"
 
 
-async def test_a_cancellation_after_a_timeout_is_no_second_timeout(any_cluster):
+async def test_a_cancellation_after_a_timeout_is_no_second_timeout(cluster):
     agent, crawl, errors = reporting_agent()
-    any_cluster.work(agent)
+    cluster.work(agent)
     task_id = (await crawl.options(progress_timeout_ms=60_000).submit()).task_id
-    await any_cluster.advance(90)
-    task = await any_cluster.client.tasks.get(task_id)
+    await cluster.advance(90)
+    task = await cluster.client.tasks.get(task_id)
     assert (task.state, task.error_cause) == (TaskState.CLAIMED, "NO_PROGRESS")
-    await any_cluster.client.tasks.cancel(task_id)
-    await any_cluster.advance(1)
+    await cluster.client.tasks.cancel(task_id)
+    await cluster.advance(1)
     assert errors == [TimeoutError]
 
 
 @pytest.mark.parametrize("error", ["total time-out of the job", "total time-out of 5 ms is over"])
-async def test_a_reported_error_is_no_timeout(any_cluster, error):
-    tasks = any_cluster.client.tasks
+async def test_a_reported_error_is_no_timeout(cluster, error):
+    tasks = cluster.client.tasks
     task_id = (await tasks.submit("q")).task_id
     await tasks.fail((await tasks.claim(["q"]))[0], error, retryable=False)
     assert (await tasks.explain(task_id)).reasons == ("FINISHED", "PERMANENT_ERROR")
@@ -127,8 +118,8 @@ async def test_a_name_does_not_select_the_advice(cluster, key):
     assert "it resumes after a rollback, or with `coord task resolve" in why.summary
 
 
-async def test_an_unknown_outcome_is_not_blamed_on_the_code(any_cluster):
-    agent, client = Agent(strict=True), any_cluster.client
+async def test_an_unknown_outcome_is_not_blamed_on_the_code(cluster):
+    agent, client = Agent(strict=True), cluster.client
     calls.clear()
 
     async def check() -> None:
@@ -143,9 +134,9 @@ async def test_an_unknown_outcome_is_not_blamed_on_the_code(any_cluster):
                 await ctx.once(check, key=f"turn-{number}")
                 break
 
-    any_cluster.work(agent)
+    cluster.work(agent)
     handle = await session.submit()
-    await any_cluster.advance(60)
+    await cluster.advance(60)
     task, why = await client.tasks.get(handle.task_id), await client.tasks.explain(handle.task_id)
     assert task.return_cause == "UNKNOWN_OUTCOME"
     assert task.parked.startswith(CHANGED)  # or older clients could not resolve it

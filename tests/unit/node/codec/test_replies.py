@@ -86,7 +86,7 @@ RESULTS = [
         (
             K.OPEN_SESSION,
             SessionOpened(5, 900, 5),
-            session_pb2.OpenSessionResponse(session_id=5, ttl_ms=900),
+            session_pb2.OpenSessionResponse(session_id=5, ttl_ms=900, accepts_compression=True),
         ),
         (K.KEEP_ALIVE, SessionKept(900), session_pb2.KeepAliveResponse(ttl_ms=900)),
         (K.CLOSE_SESSION, Done(4), session_pb2.CloseSessionResponse()),
@@ -158,6 +158,9 @@ def test_a_claim_shows_what_the_worker_needs(encoder: ReplyEncoder, machine: Mac
     (first, token, _, _), (second, other, _, _) = reply.tasks
     lookup = StateLookup(machine.state)
     got = task_pb2.ClaimResponse.FromString(encoder.encode(K.CLAIM_TASKS, claim, reply, lookup))
+    clocks = {"cluster_time_ms": 3, "queued_ms": 1, "claimed_unix_ms": 1, "submitted_unix_ms": 1}
+    seeds = [task.trace_seed for task in got.tasks]
+    assert len({0, *seeds}) == 3
     assert got == task_pb2.ClaimResponse(
         header=HEADER,
         tasks=[
@@ -173,6 +176,8 @@ def test_a_claim_shows_what_the_worker_needs(encoder: ReplyEncoder, machine: Mac
                 priority=4,
                 labels={"a": "1"},
                 attempt_timeout_ms=700,
+                trace_seed=seeds[0],
+                **clocks,
             ),
             task_pb2.ClaimedTask(
                 task_id=second,
@@ -182,6 +187,8 @@ def test_a_claim_shows_what_the_worker_needs(encoder: ReplyEncoder, machine: Mac
                 attempt=1,
                 max_attempts=3,
                 lease_ttl_ms=500,
+                trace_seed=seeds[1],
+                **clocks,
             ),
         ],
     )
