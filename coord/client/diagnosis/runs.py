@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from coord.client.transport.errors import (
-    CoordError,
     NotFoundError,
     PermissionDeniedError,
-    UnimplementedError,
 )
 from coord.client.types import Task
 from coord.client.workflow_types import Workflow
@@ -51,14 +48,3 @@ def described(run: AnyRun) -> str:
 
 def run_json(run: AnyRun) -> dict[str, Any]:
     return {"kind": kind_of(run), "id": id_of(run), "type": name_of(run), "state": str(run.state)}
-
-
-async def counts_lost_leases(client: Client, tasks: Iterable[Task]) -> bool:
-    """Return whether these tasks have lost leases that count against `max_attempts`, as they do at
-    feature level 0. A task does not say so, and only a task with a lost lease costs a request."""
-    if not any(one.lost_leases for one in tasks):
-        return False
-    try:
-        return (await client.cluster.level(timeout_ms=1_000)).level == 0
-    except CoordError as error:
-        return isinstance(error, UnimplementedError)  # that release had no feature levels

@@ -96,8 +96,6 @@ AUDIT_SHARES_LEVEL: Final = 7
 """Each user has a share of the audit log."""
 
 # Level 8
-CLAIM_CLOCKS_LEVEL: Final = 8
-"""A claim reports the cluster's feature level and time."""
 WAITS_LEVEL: Final = 8
 """A task can wait for several things at the same time, and waits have hints."""
 CHARGES_LEVEL: Final = 8
@@ -138,8 +136,6 @@ RIGHTS_LEVEL: Final = 8
 """The verbs `start` and `use`, and `Access.rule`. Only workers of its queue end an effect."""
 DERIVED_DIGESTS_LEVEL: Final = 8
 """The digest of a request is derived from its fields."""
-STANDARD_CERTIFICATES_LEVEL: Final = 8
-"""No member requires the legacy key usage in certificates."""
 HISTORY_LEVEL: Final = 8
 """The settings and erasures of the run history."""
 BACKUPS_LEVEL: Final = 8
@@ -154,8 +150,6 @@ KEY_LEASES_LEVEL: Final = 8
 """Leases on keys."""
 TOPICS_LEVEL: Final = 8
 """Topics and subscriptions, and access rules for them."""
-OUTPUT_LEVEL: Final = 8
-"""The output of a task can be durable."""
 BOARDS_LEVEL: Final = 8
 """Boards, and access rules for them."""
 MAILBOXES_LEVEL: Final = 8
@@ -264,16 +258,12 @@ MODEL_REQUESTS_LEVEL: Final = 10
 """Model requests end as billed, rejected or unknown, and every charge is booked."""
 TOTALS_LEVEL: Final = 10
 """Hourly totals of costs, with their labels and their erasure."""
-HISTORY_CHUNKS_LEVEL: Final = 10
-"""The run history stores repeated text as chunks, which older builds cannot read."""
 PREFIXES_LEVEL: Final = 10
 """Tasks own prefixes of keys and blobs."""
 PURGED_CHILDREN_LEVEL: Final = 10
 """Tasks record when their purged children last ran."""
 OPAQUE_LEVEL: Final = 10
 """Sealed journals have opaque rows, and completed ones are sealed up to 512 entries."""
-SEGMENTS_LEVEL: Final = 10
-"""Nodes store values in segments."""
 DIALECTS_LEVEL: Final = 10
 """Tasks record the dialect of their journal."""
 EVENTS_LEVEL: Final = 10
@@ -298,10 +288,6 @@ RUN_LOCKS_LEVEL: Final = 11
 """Locks can belong to runs."""
 RELEASES_LEVEL: Final = 11
 """Runs record the release of their code, and operators can retire a release."""
-STRICT_LEVEL: Final = 11
-"""Strict replay, whose runs the cluster withholds from older workers."""
-RETRYING_LEVEL: Final = 11
-"""Steps can be retried with `ctx.retrying`."""
 
 # Level 12
 STOPPING_LEVEL: Final = 12
@@ -322,14 +308,6 @@ CONTROLS_LEVEL: Final = 12
 """Runs can be paused, and can register cleanups."""
 PINS_LEVEL: Final = 12
 """Runs are pinned to releases, and operators move them between releases."""
-STABLE_PATHS_LEVEL: Final = 12
-"""Journals record the paths of workspaces, in a dialect that is withheld from older workers."""
-TOOL_STATE_LEVEL: Final = 12
-"""Strict runs record what tools change in their `deps` or `context`."""
-CHANGED_CHATS_LEVEL: Final = 12
-"""Strict runs record that a call has added messages to a Gemini chat."""
-CHECKPOINT_PIECES_LEVEL: Final = 12
-"""Values in LangGraph checkpoints can be stored in pieces."""
 
 # Level 13
 OUTLASTING_LEVEL: Final = 13
@@ -340,8 +318,6 @@ AGENT_PAUSE_LEVEL: Final = 13
 """The pause of a mailbox agent applies to its later instances."""
 PURGED_PAUSE_LEVEL: Final = 13
 """A paused run can be resumed by its ID after it has been purged."""
-FULL_PAUSE_LEVEL: Final = 13
-"""Workers stop the graph of a paused run, and receive no message for it."""
 ADOPT_ON_MOVE_LEVEL: Final = 13
 """An agent that moves waits for a retried instance or a fork in its old queue."""
 PARKING_MOVE_LEVEL: Final = 13
@@ -350,10 +326,6 @@ PURGED_JOBS_LEVEL: Final = 13
 """The purge of a workflow discards all queued jobs of the nodes that it has removed."""
 NAMED_REQUESTS_LEVEL: Final = 13
 """The journal entry of a request names its mailbox."""
-LOG_BACKUP_LEVEL: Final = 13
-"""The leader can back up its log continuously."""
-VITALS_LEVEL: Final = 13
-"""Nodes exchange vitals. An older build closes the connection on that message."""
 
 # Level 14
 BACKUP_BRANCHES_LEVEL: Final = 14
@@ -366,8 +338,6 @@ IDLE_QUEUES_LEVEL: Final = 14
 """Queues record their last use, and the cluster drops idle ones."""
 CAUSES_LEVEL: Final = 14
 """The state records a code for why a task was returned, or a schedule paused."""
-PAUSED_GRAPHS_LEVEL: Final = 14
-"""Journals record that a graph was paused, in a format that is withheld from older workers."""
 PURGED_BUDGETS_LEVEL: Final = 14
 """The cluster deletes what a purged workflow has spent of its budget."""
 
