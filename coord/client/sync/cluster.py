@@ -46,8 +46,7 @@ class Cluster:
 
     def diagnose(self, *, timeout_ms: Duration | None = None) -> list[NodeDiagnosis]:
         """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
-        that responded comes first; members that are unreachable or run an older release are
-        omitted. Works without a leader."""
+        that responded comes first; unreachable members are omitted. Works without a leader."""
         return self._loop.run(self._inner.diagnose(timeout_ms=timeout_ms))
 
     def transfer_leader(

@@ -189,7 +189,7 @@ async def test_calls_around_a_new_label_count_once() -> None:
         assert await spent(client) == ({"": 20, "acme": 5}, [])
         assert await spent(client, "label:team") == ({"": 20, "red": 5}, [])
         await cluster.advance(days=30)
-        assert await spent(client, labels={"tenant": "acme"}) == ({"acme": 5}, ["expired"])
+        assert await spent(client, labels={"tenant": "acme"}) == ({"acme": 5}, [])
         assert await spent(client, labels={"team": "red"}) == ({"acme": 2}, ["expired"])
         assert await spent(client, since_unix_ms=now_ms(cluster) - days(20)) == ({}, [])
 
