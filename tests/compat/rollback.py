@@ -10,7 +10,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-# This also runs against earlier releases, so it uses their import paths.
 from coord.client import Client
 from coord.node.node import Hardware
 from coord.node.recovery.stopped import open_stopped
@@ -18,15 +17,14 @@ from tests.compat.in_flight import serving
 
 
 async def read_history(client: Client) -> dict[str, Any]:
-    """Return a summary of each run, and of the model calls if this build has them."""
+    """Return a summary of each run, and of the model calls."""
     found: dict[str, Any] = {}
     for run in (await client.history.list(limit=1_000)).runs:
         one = await client.history.get(run.id, kind=run.kind)
         sizes = map(len, (one.input, one.result, one.attempts, one.steps, one.events))
         found[f"{run.kind} {run.id}"] = [run.state, *sizes]
-    if (await client.cluster.level()).level >= 9:
-        cost = (await client.history.cost()).total
-        found["model calls"] = [cost.calls, cost.input_tokens, cost.nano_usd]
+    cost = (await client.history.cost()).total
+    found["model calls"] = [cost.calls, cost.input_tokens, cost.nano_usd]
     return found
 
 

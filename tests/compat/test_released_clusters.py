@@ -27,11 +27,12 @@ from coord.client import (
     UnauthenticatedError,
 )
 from coord.client.tasks.parked import can_help, consequences, is_resolvable
-from coord.core.base.levels import HIGHEST_LEVEL, RESTORE_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.invariants import check_state
 from coord.core.tasks.records import serial_of
 from coord.node.codec.values import plain_of
-from coord.node.config import load_config
+from coord.node.config import ServerConfig, load_config
+from coord.node.node import Node
 from coord.node.recovery.backups import restore_file
 from coord.node.recovery.offline_backup import back_up_directory
 from coord.node.recovery.recover import count_missing_values
@@ -74,9 +75,9 @@ def facts(release: str, folder: Path) -> Facts:
     return json.loads((folder / "facts.json").read_text())
 
 
-def on_releases(*in_ci: str, since: str = ALL[0]) -> pytest.MarkDecorator:
-    """Run a test on the recordings from one release on. CI takes only some of them."""
-    cases = ALL[ALL.index(since) :]
+def on_releases(*in_ci: str, since: str = ALL[0], until: str = ALL[-1]) -> pytest.MarkDecorator:
+    """Run a test on the recordings of a range of releases. CI takes only some of them."""
+    cases = ALL[ALL.index(since) : ALL.index(until) + 1]
     return pytest.mark.parametrize(
         "release",
         [pytest.param(one, marks=[pytest.mark.long] * (one not in in_ci)) for one in cases],
@@ -89,6 +90,13 @@ class Cluster:
     facts: Facts
     nodes: Nodes
     clocks: Clocks
+    ports: list[int]
+
+    async def start(self, node_id: str) -> None:
+        """Start a node that was missing."""
+        node = Node(config_of(self.folder, self.facts, node_id, self.ports), self.clocks.hardware)
+        await node.start()
+        self.nodes.running.append(node)
 
     def connect(self, credentials: Credentials | None = None, **options: Any) -> Client:
         """Connect as the administrator, unless `credentials` are given."""
@@ -104,24 +112,23 @@ class Cluster:
         return self.connect(replace(self.recorded("users/ann.credentials"), token=token))
 
 
+def config_of(folder: Path, facts: Facts, node_id: str, ports: list[int]) -> ServerConfig:
+    """Return the release's configuration of a node, on other ports."""
+    quick = {"transfer_timeout_ms": 500, "shutdown_grace_ms": 100, "bootstrap_wait_ms": 0}
+    file = folder / node_id / "coord.toml" if facts["level"] else None
+    return load_config(node_settings(folder, node_id, ports) | quick, file)
+
+
 @asynccontextmanager
 async def serving(folder: Path, facts: Facts, missing: str = "") -> AsyncIterator[Cluster]:
-    """Run this build on the recorded directories, with the release's configuration files."""
+    """Run this build on the recorded directories."""
     clocks, ports = Clocks(facts["wall_ns"]), free_ports(6)
     nodes = Nodes(folder, 0, clocks.hardware)
-    quick = {"transfer_timeout_ms": 500, "shutdown_grace_ms": 100, "bootstrap_wait_ms": 0}
-    nodes.configs = [
-        load_config(
-            node_settings(folder, one, ports) | quick,
-            folder / one / "coord.toml" if facts["level"] else None,
-        )
-        for one in NODES
-        if one != missing
-    ]
+    nodes.configs = [config_of(folder, facts, one, ports) for one in NODES if one != missing]
     nodes.endpoints = [config.listen for config in nodes.configs]
     try:
         await nodes.start()
-        yield Cluster(folder, facts, nodes, clocks)
+        yield Cluster(folder, facts, nodes, clocks, ports)
         for node in nodes.running:
             check_state(node.server.backend.state)
     finally:
@@ -259,11 +266,10 @@ async def finish_runs(cluster: Cluster, client: Client, facts: Facts) -> None:
         "loop": "a!!!",
         "grown": "slow",
         "invoice": 12,
+        "failed": "nested",
     }
     assert (await workflows.get("failed")).state.name == "FAILED"
-    if (await client.cluster.level()).level >= 8:  # which can resume a failed workflow
-        await workflows.redrive("failed")
-        results["failed"] = "nested"
+    await workflows.redrive("failed")
     await client.tasks.retry(facts["fragile"])
     await client.tasks.signal(facts["purchase"], "late", 2)
     for task in await client.tasks.list("work", [TaskState.SUSPENDED]):
@@ -331,10 +337,10 @@ def test_each_directory_gives_the_state_of_the_release(facts: Facts, folder: Pat
             check_state(node.machine.state)
 
 
-@on_releases("0.1.0", "0.2.0")
-async def test_the_work_finishes_after_the_level_is_raised(facts: Facts, folder: Path) -> None:
+@on_releases("0.1.0")
+async def test_the_work_finishes_at_the_highest_level(facts: Facts, folder: Path) -> None:
     async with serving(folder, facts) as cluster, cluster.connect() as client:
-        assert (await client.cluster.level()).level == facts["level"]
+        assert (await client.cluster.level()).level == LOWEST_LEVEL
         await raise_level(cluster, client)
         await check_stored_data(client, facts)
         await check_holders_continue(client, facts)
@@ -344,16 +350,20 @@ async def test_the_work_finishes_after_the_level_is_raised(facts: Facts, folder:
         await check_replicas_agree(client, 3)
 
 
-@on_releases("0.1.0", ALL[-1])
+@on_releases(*ALL)
 @pytest.mark.parametrize(
     "missing", [pytest.param(one, marks=[pytest.mark.long] * (one != "n2")) for one in NODES]
 )
 async def test_the_work_finishes_without_one_node(facts: Facts, folder: Path, missing: str) -> None:
+    """The missing node, which has not seen the raise, catches up at the end."""
     async with serving(folder, facts, missing) as cluster, cluster.connect() as client:
+        assert (await client.cluster.level()).level == LOWEST_LEVEL
         await check_stored_data(client, facts)
         await check_holders_continue(client, facts)
         await finish_work(cluster, client, facts)
         await check_replicas_agree(client, 2)
+        await cluster.start(missing)
+        await check_replicas_agree(client, 3)
 
 
 @on_releases("0.1.0", "0.2.0")
@@ -365,7 +375,7 @@ async def test_the_work_finishes_after_a_restore(facts: Facts, folder: Path) -> 
         shutil.rmtree(data := folder / node_id / "data")
         restore_file(file, None, Target(data, CLUSTER, node_id, bool(facts["level"])))
     async with serving(folder, facts) as cluster, cluster.connect() as client:
-        assert (await client.cluster.level()).level == max(facts["level"], RESTORE_LEVEL)
+        assert (await client.cluster.level()).level == LOWEST_LEVEL
         assert await client.cluster.resume()
         await check_stored_data(client, facts)
         await check_holders_are_replaced(client, facts)
@@ -375,16 +385,17 @@ async def test_the_work_finishes_after_a_restore(facts: Facts, folder: Path) -> 
 
 
 @pytest.mark.parametrize("release", ["0.2.0"])
-async def test_old_certificates_are_replaced_after_the_level_is_raised(
+async def test_old_certificates_are_replaced(
     facts: Facts, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    def certificates() -> set[bytes]:
+        return {file.read_bytes() for file in folder.glob("n?/tls/node.crt")}
+
     monkeypatch.setattr("coord.node.security.LOOK_AGAIN_S", 0.05)
-    async with serving(folder, facts) as cluster:
-        certificates = [node.security.certificates for node in cluster.nodes.running]
-        async with cluster.connect() as client:
-            assert all(one.files.is_legacy for one in certificates)
-            await raise_level(cluster, client)
-        await eventually(lambda: not any(one.files.is_legacy for one in certificates), 60)
+    old = certificates()
+    assert len(old) == 3
+    async with serving(folder, facts):
+        await eventually(lambda: old.isdisjoint(certificates()), 60)
     async with serving(folder, facts) as cluster, cluster.connect() as client:
         await check_stored_data(client, facts)
 
@@ -398,7 +409,6 @@ async def test_runs_meet_edited_code(facts: Facts, folder: Path) -> None:
         return "".join(one.parked for one in await client.tasks.list("edited"))
 
     async with serving(folder, facts) as cluster, cluster.connect() as client:
-        await raise_level(cluster, client)
         endpoints, edited = cluster.nodes.endpoints, PROGRAM.replace("brief", "friendly")
         check = await run_program(folder, edited, endpoints, "check", "--keep", "--yes")
         assert await check.wait() == 0
@@ -417,7 +427,6 @@ async def test_runs_meet_edited_code(facts: Facts, folder: Path) -> None:
 async def test_parked_runs_keep_their_causes(facts: Facts, folder: Path) -> None:
     """Releases up to 0.8.0 stored a sentence in place of the cause."""
     async with serving(folder, facts) as cluster, cluster.connect() as client:
-        await raise_level(cluster, client)
         for cause in cluster_work_level11.CAUSES:
             task = await client.tasks.get(facts[cause])
             change, skips = await client.tasks.preview_resolve(task.task_id), "SKIPPED" in cause
@@ -460,10 +469,9 @@ async def test_values_move_from_sqlite_to_segments(facts: Facts, folder: Path) -
     def files(pattern: str) -> list[Path]:
         return list(folder.glob(f"n?/data/values/{pattern}"))
 
+    assert (len(files("values.db")), files("*.keys")) == (3, [])
     async with serving(folder, facts) as cluster, cluster.connect() as client:
         await check_stored_data(client, facts)
-        assert (len(files("values.db")), files("*.keys")) == (3, [])
-        await raise_level(cluster, client)
         await eventually(lambda: not files("values.db*"), 60, "the databases are deleted")
     for node_id in NODES:
         with open_stopped(folder / node_id / "data") as node:

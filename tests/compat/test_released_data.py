@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from agentnode.sdk.connections import provided
-from coord.client import Client, NotFoundError, PermissionDeniedError, TaskHandle, TaskState
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.client import Client, PermissionDeniedError, TaskHandle, TaskState
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.invariants import check_state
 from coord.core.journal.queries import journal_of
 from coord.core.machine import Machine
@@ -62,8 +62,8 @@ def facts(release: str, tmp_path: Path) -> Facts:
 
 
 def upgrades_from(first: str) -> pytest.MarkDecorator:
-    """Run a test on the directory and on the backup of each release from `first` on, at its level
-    and at the highest. With the last release, also roll back to it.
+    """Run a test on the directory and on the backup of each release from `first` on, at the lowest
+    level and at the highest. With the last release, also roll back to it.
 
     CI takes two cases each of the oldest and the last release, and rolls back with the work that
     the last one introduced. Of a release in between, it takes only the directory, with the work
@@ -119,7 +119,7 @@ async def upgraded(
         ),
         connect(facts["admin"]) as client,
     ):
-        assert (await client.cluster.level()).level == facts["level"]
+        assert (await client.cluster.level()).level == LOWEST_LEVEL
         assert await client.cluster.resume() == (source == "backup")
         if raise_level:
             assert (await client.cluster.raise_level()).level == HIGHEST_LEVEL
@@ -258,11 +258,8 @@ async def test_the_work_of_the_release_finishes(
         await clocks.skip(client, 2)
         await finish_plain_work(client, facts)
         sealed = journal_of(state).storage.sealed
-        if state.level == 8:
-            assert not sealed
-        else:
-            idle = {serial_of(facts[name]) for name in ("order", "dead", "parent")}
-            await eventually(lambda: idle <= set(sealed))
+        idle = {serial_of(facts[name]) for name in ("order", "dead", "parent")}
+        await eventually(lambda: idle <= set(sealed))
         async with working(client):
             await finish_handlers(client, facts)
         assert in_flight.paid == []
@@ -284,12 +281,8 @@ async def test_a_workflow_forks_at_a_node_that_wrote_to_its_board(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("raise_level", [False, True])
 @pytest.mark.parametrize("release", OLDEST_AND_NEWEST)
-async def test_schedules_and_retention_continue(
-    facts: Facts, tmp_path: Path, raise_level: bool
-) -> None:
-    level = HIGHEST_LEVEL if raise_level else facts["level"]
+async def test_schedules_and_retention_continue(facts: Facts, tmp_path: Path) -> None:
     clocks = Clocks(facts["wall_ns"] + 3_600 * 10**9)
 
     async def has_fired() -> bool:
@@ -299,11 +292,6 @@ async def test_schedules_and_retention_continue(
         serving(tmp_path, clocks.hardware) as (_, connect),
         connect(facts["admin"]) as client,
     ):
-        await client.cluster.raise_level(level)
         await until(has_fired)
         await clocks.skip(client, 61)
-        if level == 8:
-            with pytest.raises(NotFoundError):
-                await client.tasks.retry(facts["dead"])
-        else:
-            assert (await client.tasks.get(facts["dead"])).state is TaskState.DEAD
+        assert (await client.tasks.get(facts["dead"])).state is TaskState.DEAD
