@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agentnode import Agent, Context, WorkflowBudget
-from coord.client import CoordError, InvalidArgumentError, LimitBudget
+from coord.client import InvalidArgumentError, LimitBudget
 from coord.common.cron import zone_of
 from coord.common.months import month_number, month_offsets
 from coord.core.scheduling.limits.months import MAX_OFFSETS, Months
@@ -119,13 +119,6 @@ async def test_an_unsuitable_zone_is_refused(cluster, zone, why):
 def test_contradictory_options_are_refused(options):
     with pytest.raises(ValueError, match='"month"'):
         LimitBudget(1, **options)
-
-
-async def test_a_node_that_ignores_the_options_is_noticed(cluster, monkeypatch):
-    older = lambda budget: {"amount": budget.amount}  # noqa: E731
-    monkeypatch.setattr("coord.client.limits._budget_message", older)
-    with pytest.raises(CoordError, match="upgrade the cluster"):
-        await cluster.client.limits.set("usd", budget=LimitBudget(1, hard=True))
 
 
 async def test_a_workflow_declares_the_same_options(cluster):

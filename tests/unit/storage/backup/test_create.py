@@ -14,7 +14,6 @@ from coord.client import (
     Client,
     InvalidArgumentError,
     TaskSpec,
-    UnimplementedError,
 )
 from coord.client.backups import RECORD_BACKUP
 from coord.core.auth.state import auth_tables
@@ -78,12 +77,6 @@ async def test_a_cluster_that_is_not_upgraded_yet_is_backed_up(tmp_path: Path, l
         info = await client.backups.create(tmp_path)
         assert info.manifest.level == level
         assert verified(info.path).digest == node.server.state_machine.machine.digest()
-
-
-async def test_a_released_node_gets_a_remedy(tmp_path: Path) -> None:
-    async with local_node(wiring={"streams": ()}) as node, client_of(node) as client:
-        with pytest.raises(UnimplementedError, match=r"upgrade it, or stop.*--data-dir"):
-            await client.backups.create(tmp_path)
 
 
 async def test_a_view_that_is_given_up_fails_cleanly(

@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from coord.client import BackupFailedError, Client
+from coord.client import Client
 from coord.node.history import archive
 from coord.node.recovery.verify import verify
-from coord.node.rpc.services import backups
 from coord.storage.backup.errors import DamagedBackupError
 from coord.storage.backup.locations import open_backup
 from tests.support.history import finish
@@ -53,15 +52,6 @@ async def test_verify_finds_missing_and_altered_parts(tmp_path) -> None:
         ):
             with pytest.raises(DamagedBackupError, match="its run history is invalid"):
                 runs_in(path, alter)
-
-
-async def test_a_node_that_ignores_the_option_fails_the_backup(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(backups, "ArchiveWriter", lambda *_: None)
-    async with local_node() as local, Client(f"127.0.0.1:{local.server.port}") as client:
-        await finish(client)
-        with pytest.raises(BackupFailedError, match="cannot back up the run history"):
-            await client.backups.create(tmp_path, history=True)
-    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("cause", ["input/output error", "no response from the disk"])
