@@ -312,18 +312,6 @@ async def test_s3_as_the_destination(tmp_path, monkeypatch):
             await assert_nothing_is_lost(nodes, source="s3://bucket/prod")
 
 
-async def test_no_piece_is_written_until_the_upgrade_is_complete(tmp_path, monkeypatch):
-    async with BackedUpNodes(tmp_path) as nodes:
-        with monkeypatch.context() as patch:
-            patch.setattr(backup_log, "LOG_BACKUP_LEVEL", 1_000)
-            await nodes.serving()
-            await eventually(lambda: "cluster level raise" in nodes.activity.failure.error)
-            await eventually(lambda: list(nodes.place.glob("*.backup")))
-            assert not list(nodes.place.glob("*.backuplog"))
-        await nodes.stored()
-        await assert_nothing_is_lost(nodes)
-
-
 @pytest.mark.parametrize(
     "more", [{"data_dir": "d"}, {"in_memory": True, "backup_destination": "b"}]
 )

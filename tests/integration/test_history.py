@@ -80,7 +80,7 @@ async def test_values_outlive_the_state_and_a_restart_until_they_are_evicted(
 async def test_a_failover_keeps_the_history_and_a_snapshot_brings_erasures(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(copier, "HISTORY_COPY_LEVEL", 1_000)  # as during an upgrade
+    monkeypatch.setattr(copier, "LOWEST_LEVEL", 1_000)  # so that the gap stays
     async with DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as nodes:
         await nodes.serving()
         async with nodes.client() as client:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -125,7 +126,9 @@ def test_extra_hosts_are_in_every_later_certificate(cli: Cli, tmp_path: Path) ->
 
     init = "init", "--dir", str(tmp_path / "c")
     cli(*init, "--nodes", "n1=host1")
-    assert "extra_hosts" not in (tmp_path / "c/cluster.json").read_text()  # as in 0.8.0
+    record = json.loads((path := tmp_path / "c/cluster.json").read_text())
+    del record["extra_hosts"]  # stored records may lack it
+    path.write_text(json.dumps(record))
     assert "--renew" in cli(*init, "--extra-hosts", "a.example.com").err
     cli(*init, "--renew", "--extra-hosts", "a.example.com, 192.0.2.7")
     cli(*init, "--add", "n2=host2")
