@@ -15,25 +15,14 @@ from coord.client import (
 )
 
 
-class Retrier:
-    """Retries what had failed before one call of `Agent.run`."""
-
-    def __init__(self, client: Client, run: Ref) -> None:
-        self._client, self._run = client, run
-
-    async def retry(self) -> bool:
-        """Retry the run if it has failed, and return whether it was retried."""
-        client, run = self._client, self._run
-        if run.kind == "task":
-            task = await client.tasks.get(run.id, omit_payload=True, omit_large=True)
-            return task.state is TaskState.DEAD and await _accepted(client.tasks.retry(run.id))
-        workflow = await client.workflows.get(run.id, omit_large=True)
-        has_failed = workflow.state in (WorkflowState.FAILED, WorkflowState.TIMED_OUT)
-        return has_failed and await _accepted(client.workflows.redrive(run.id))
-
-    async def retry_remaining(self) -> bool:
-        """Return False, because one retry reaches every failed child."""
-        return False
+async def retry_if_failed(client: Client, run: Ref) -> bool:
+    """Retry a run if it has failed, and return whether it was retried."""
+    if run.kind == "task":
+        task = await client.tasks.get(run.id, omit_payload=True, omit_large=True)
+        return task.state is TaskState.DEAD and await _accepted(client.tasks.retry(run.id))
+    workflow = await client.workflows.get(run.id, omit_large=True)
+    has_failed = workflow.state in (WorkflowState.FAILED, WorkflowState.TIMED_OUT)
+    return has_failed and await _accepted(client.workflows.redrive(run.id))
 
 
 async def _accepted(retry: Awaitable[object]) -> bool:

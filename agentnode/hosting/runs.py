@@ -13,7 +13,7 @@ from typing import Any, Final
 from agentnode.hosting.namesakes import belongs_to_namesake
 from agentnode.hosting.quiet import notify
 from agentnode.hosting.racing import unless_failed
-from agentnode.hosting.retrying import Retrier
+from agentnode.hosting.retrying import retry_if_failed
 from agentnode.hosting.scripts import Script, tasks_in
 from agentnode.hosting.unnamed import OtherScriptError, automatic_id
 from agentnode.hosting.watching import Ref, report_waits
@@ -112,21 +112,18 @@ class Run(ABC):
         return f"an interrupted call of {self._name} ({ref}) completed {duration(age_ms)} ago"
 
     async def _finish(self, client: Client, ref: Ref, existed: bool, age_ms: int = 0) -> Any:
-        retrier = Retrier(client, ref)
-        if existed and await retrier.retry():
+        if existed and await retry_if_failed(client, ref):
             notify(f"retrying {self._name} ({ref}), which failed earlier")
         elif age_ms > 0:
             notify(f"{self._completed(ref, age_ms)}: returning its result")
         elif existed and self._id is None:
             notify(f"resuming {self._name} ({ref}), which was interrupted")
-        while True:
-            try:
-                return await unless_failed(self._result(ref.id), report_waits(client, ref))
-            except (TaskFailedError, WorkflowFailedError) as error:
-                if existed and error.state == "CANCELLED":
-                    error.add_note("A cancelled run stays cancelled. Use a new id to start over.")
-                if not await retrier.retry_remaining():
-                    raise
+        try:
+            return await unless_failed(self._result(ref.id), report_waits(client, ref))
+        except (TaskFailedError, WorkflowFailedError) as error:
+            if existed and error.state == "CANCELLED":
+                error.add_note("A cancelled run stays cancelled. Use a new id to start over.")
+            raise
 
     @abstractmethod
     async def _start(self, client: Client, run_id: str) -> tuple[Ref, bool]:

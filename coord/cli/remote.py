@@ -27,7 +27,6 @@ from coord.client.transport.errors import (
     UnavailableError,
 )
 from coord.common.advice import Option, command_line, has_command
-from coord.common.released_messages import is_unfinished_restore
 from coord.common.terminal.help import PlainCommand, PlainGroup
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
@@ -237,7 +236,7 @@ async def _run_body(body: Callable[..., Awaitable[None]], cli: Remote, values: A
         raise CommandError(str(error)) from error
     except NoLeaderError as error:
         # An unfinished restore shares this reason, and its own message has the remedy.
-        votes = "" if is_unfinished_restore(error.message) else await _votes_there(cli)
+        votes = "" if error.metadata.get("why") == "restoring" else await _votes_there(cli)
         raise CommandError(f"{votes or error} (NO_LEADER)", UNREACHABLE) from error
     except UnavailableError as error:
         raise CommandError(no_node_text(cli.endpoints, error), UNREACHABLE) from error

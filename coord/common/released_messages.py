@@ -87,16 +87,3 @@ def as_free_text(reason: str) -> str:
 # ---- why a schedule is paused
 
 UNDECLARED: Final = "not declared by version "
-
-
-# ---- errors that have no field for this
-
-
-def is_unfinished_restore(message: str) -> bool:
-    """Return whether NO_LEADER is about a cluster whose members have not all been restored."""
-    return "being restored" in message
-
-
-def is_unknown_user(message: str) -> bool:
-    """Return whether a login has failed for want of a user, although its proof was valid."""
-    return "does not exist or is disabled" in message

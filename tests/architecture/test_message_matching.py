@@ -56,7 +56,7 @@ WORDING = {
     "coord.cli.workflows.views": "check_completed",
     "coord.client.transport.roots": "naming_proxy",
     "coord.common.advice": "has_command",
-    "coord.common.released_messages": "as_free_text is_unfinished_restore is_unknown_user",
+    "coord.common.released_messages": "as_free_text",
     "coord.core.base.sentences": "_shown_message",
     "coord.core.explain.task": "_shortened",
     "coord.core.workflows.queries.reasons": "reason_text",

@@ -56,8 +56,9 @@ async def test_members_found_one_cluster_and_an_empty_node_learns_its_epoch(tmp_
         restore_into(nodes, file)
         await nodes.start("n1", "n2")
         assert (await client.cluster.status()).on_hold
-        with pytest.raises(NoLeaderError, match="still being restored"):
+        with pytest.raises(NoLeaderError, match="still being restored") as refused:
             await client.kv.get("k", stale=Stale(), timeout_ms=1_000)
+        assert refused.value.metadata["why"] == "restoring"
 
         began_us = int(time.time() * 1e6) - 1_000
         await nodes.serving("n3")

@@ -123,6 +123,7 @@ async def _purged_task(core: ClientContext, task_id: str) -> Task:
         mod_revision=run.revision,
         result=reply.result,
         last_error=run.error,
+        error_cause=reply.error_cause,
         submitted_unix_ms=run.submitted_unix_ms,
         finished_unix_ms=run.finished_unix_ms,
         payload_dropped=True,

@@ -207,7 +207,11 @@ class Authenticator:
         return Caller(principal, None, user, TOKEN, serial)
 
     async def _when_known(
-        self, call: Call, find: Callable[[], Caller | None], why: str = UNKNOWN_TOKEN
+        self,
+        call: Call,
+        find: Callable[[], Caller | None],
+        why: str = UNKNOWN_TOKEN,
+        **metadata: str,
     ) -> Caller:
         """Return the caller once this node knows it. A follower is a moment behind the leader,
         which may have made a user or a token just now, and a restarted node can be far behind.
@@ -228,7 +232,7 @@ class Authenticator:
                 is_current = age_ms is not None and age_ms <= (now - began) * 1_000
                 if is_current and now >= min(began + _LOOK_FOR_S, give_up_at):
                     self._check_registered(call)
-                    raise self._refused(call, errors.unauthenticated(why))
+                    raise self._refused(call, errors.unauthenticated(why, **metadata))
                 if now >= give_up_at:
                     raise errors.catching_up()
 
@@ -282,7 +286,9 @@ class Authenticator:
             f"user {caller.user[:80]!a} does not exist or is disabled: ask an administrator to "
             "create or enable it (coord user)"
         )
-        return self._when_known(call, lambda: None if self.problem(caller) else caller, why)
+        return self._when_known(
+            call, lambda: None if self.problem(caller) else caller, why, of="user"
+        )
 
     def _read_certificate(self, pem: bytes) -> Caller:
         """Return the caller that a certificate names. TLS has verified who signed it."""

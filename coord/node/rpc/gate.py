@@ -94,6 +94,7 @@ class Gate:
                 ServiceReason.NO_LEADER,
                 "the cluster is still being restored and has no quorum yet; "
                 "restore and start all of its members",
+                metadata={"why": "restoring"},
             )
         if not isinf(call.max_stale_ms):
             return errors.too_stale(None, int(call.max_stale_ms))

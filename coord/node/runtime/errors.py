@@ -175,9 +175,9 @@ def too_stale(age_ms: int | None, max_stale_ms: int) -> CallError:
     )
 
 
-def unauthenticated(message: str) -> CallError:
+def unauthenticated(message: str, **metadata: str) -> CallError:
     """The error if a caller has not identified itself. Nothing was done."""
-    return CallError(Code.UNAUTHENTICATED, "UNAUTHENTICATED", message)
+    return CallError(Code.UNAUTHENTICATED, "UNAUTHENTICATED", message, metadata=metadata)
 
 
 def denied(message: str) -> CallError:

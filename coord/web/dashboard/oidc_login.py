@@ -22,7 +22,6 @@ from starlette.routing import Route
 
 from coord.client import CallerIdentity, CoordError, UnauthenticatedError
 from coord.common.ratelimit import LogLimiter
-from coord.common.released_messages import is_unknown_user
 from coord.web.clients import MAX_TOKEN_CHARS
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies
@@ -153,7 +152,7 @@ async def _exchange(visit: Visit, id_token: IdToken) -> tuple[str, CallerIdentit
             ttl_s = min(max(claims["exp"] - claims["iat"], 1), _MAX_SESSION_S)
             token = await client.auth.create_token(ttl_ms=int(ttl_s * 1000), note="dashboard login")
     except UnauthenticatedError as error:
-        if is_unknown_user(error.message):
+        if error.metadata.get("of") == "user":
             raise _NoAccessError(f"{error.message}. User names are case-sensitive") from None
         present = sorted(name for name, value in claims.items() if value is not None)
         remedy = clock_remedy(error.message) or (

@@ -164,3 +164,12 @@ async def test_an_error_does_not_select_the_lead(cluster):
     assert (await tasks.explain(second)).lead.task_id == first
     await tasks.fail(held, "its child t9 cannot start: use --repeat-effects", retryable=False)
     assert not any((await tasks.explain(first)).lead)
+
+
+async def test_a_purged_task_keeps_the_cause_of_its_timeout(cluster):
+    tasks = cluster.client.tasks
+    task_id = (await tasks.submit("q", total_timeout_ms=1_000, retention_ms=1_000)).task_id
+    await cluster.advance(120)
+    assert await tasks.list() == []
+    (task,) = await tasks.wait([task_id])
+    assert task.error_cause == "TOTAL_TIMEOUT"

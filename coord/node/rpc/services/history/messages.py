@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 
 from coord.common.pointers import MARK, TOO_LARGE_TO_SHOW
 from coord.core.auth.grants import Grants
+from coord.core.base.legacy_messages import error_cause
 from coord.core.base.values import Read, Value
 from coord.core.explain.blockers import sees
 from coord.core.journal.state import Entry
@@ -127,6 +128,8 @@ def run_response(
     assert found.run is not None
     response = pb.GetRunResponse(run=run_message(found.run.head, caller))
     response.run.error = found.run.error
+    if found.run.error and found.run.head.queue:
+        response.error_cause = error_cause(found.run.error)
     if request.outcome_only:
         _put_outcome(response, found, read)
         return response
