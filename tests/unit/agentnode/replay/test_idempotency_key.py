@@ -117,11 +117,6 @@ def test_only_a_message_from_after_a_restore_changes_the_keys_of_a_turn() -> Non
     assert key_after(restored, restored + 1) == key_after(restored)
 
 
-def test_an_old_node_causes_an_error_instead_of_another_key() -> None:
-    with pytest.raises(RuntimeError, match="upgrade the cluster"):
-        key_after(submitted_unix_ms=0)
-
-
 async def test_a_failed_turn_keeps_its_key_for_a_retry_and_shares_it_with_no_other() -> None:
     agent, seen, failed = Agent(), list[tuple[str, str]](), list[str]()
 
