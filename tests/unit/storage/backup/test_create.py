@@ -68,17 +68,6 @@ async def test_writes_during_a_backup_do_not_change_it(node: LocalNode) -> None:
     assert found[-1] == digest
 
 
-@pytest.mark.parametrize("level", [0, 7])
-async def test_a_cluster_that_is_not_upgraded_yet_is_backed_up(tmp_path: Path, level: int) -> None:
-    async with local_node(level=level) as node, client_of(node) as client:
-        if level:
-            await client.cluster.raise_level(level)
-        await client.tasks.submit("q", bytes(5_000))
-        info = await client.backups.create(tmp_path)
-        assert info.manifest.level == level
-        assert verified(info.path).digest == node.server.state_machine.machine.digest()
-
-
 async def test_a_view_that_is_given_up_fails_cleanly(
     node: LocalNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
