@@ -92,7 +92,15 @@ def read_pem(source: Source) -> bytes:
 def read_lines(source: Source, limit: int = MAX_BYTES) -> Iterator[tuple[int, str]]:
     """Yield the number and the text of each line, without its line ending. `limit` applies to one
     line. Raises OSError."""
-    name = _name_of(source)
+    for number, line, problem in scan_lines(source, limit):
+        if problem:
+            raise TextFileError(_name_of(source), problem, number)
+        yield number, line
+
+
+def scan_lines(source: Source, limit: int) -> Iterator[tuple[int, str, str]]:
+    """Like `read_lines`, but continue after a line that cannot be decoded. The third value says
+    why it cannot, and is otherwise empty."""
     with _opened(source) as file:
         buffered: Any = file if hasattr(file, "peek") else io.BufferedReader(cast("Any", file))
         start = buffered.peek(_SIGNATURE_BYTES)
@@ -103,18 +111,19 @@ def read_lines(source: Source, limit: int = MAX_BYTES) -> Iterator[tuple[int, st
             while start and (ended := text.readline(limit + 1)):  # a terminal signals its end once
                 number, line = number + 1, ended.removesuffix("\n")
                 if len(line) > limit:
-                    raise TooLargeError(name, f"it is longer than {_size(limit)}", number)
-                if cause := _problem_in(line, encoding):
-                    raise TextFileError(name, cause, number)
-                yield number, line.lstrip(_BOM)  # concatenated files have a BOM each
+                    raise TooLargeError(
+                        _name_of(source), f"it is longer than {_size(limit)}", number
+                    )
+                found = None if line.isascii() else _UNDECODABLE.search(line)
+                problem = _not_text(encoding, ord(found[0]) & 0xFF) if found else ""
+                yield number, line.lstrip(_BOM), problem  # concatenated files have a BOM each
         finally:
             if not file.closed and text.detach() is not file:  # or the wrappers would close it
                 buffered.detach()
 
 
 def open_descriptor(path: str) -> int:
-    """Return a descriptor whose bytes can be fed to a `LineSplitter`. "-" is standard input.
-    Raises OSError."""
+    """Return a descriptor that the caller must close. "-" is standard input. Raises OSError."""
     if path == "-":
         return os.dup(standard_input().fileno())
     return os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
@@ -165,51 +174,10 @@ def parse_toml(text: str) -> dict[str, Any]:
         raise ValueError("its values are nested too deeply") from None
 
 
-class LineSplitter:
-    """Decodes a stream chunk by chunk. A line that cannot be decoded does not affect the others:
-    check each line that you use with `problem_in`."""
-
-    def __init__(self) -> None:
-        self.pending = 0
-        """The number of characters in the unfinished line."""
-        self._parts: list[str] = []
-        self._start = b""
-        self._encoding = "utf-8"
-        self._decoder: io.IncrementalNewlineDecoder | None = None
-
-    def feed(self, chunk: bytes) -> list[str]:
-        """Return the lines that this chunk completes. An empty chunk ends the stream."""
-        is_last = not chunk
-        if self._decoder is None:
-            chunk = self._start = self._start + chunk
-            is_short_line = chunk.endswith(b"\n") and encoding_of(chunk) == "utf-8"
-            if len(chunk) < _SIGNATURE_BYTES and not is_last and not is_short_line:
-                return []
-            self._encoding = encoding_of(chunk)
-            decoder = codecs.getincrementaldecoder(self._encoding)(_marking(self._encoding))
-            self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
-        *lines, rest = self._decoder.decode(chunk, is_last).split("\n")
-        if lines:
-            lines[0] = "".join([*self._parts, lines[0]])
-            self._parts, self.pending = [], 0
-        self._parts.append(rest)
-        self.pending += len(rest)
-        if is_last and self.pending:
-            lines.append("".join(self._parts))
-        return [line.lstrip(_BOM) for line in lines]  # concatenated files have a BOM each
-
-    def problem_in(self, line: str) -> str:
-        """Return why a line could not be decoded, or "" if it could."""
-        return _problem_in(line, self._encoding)
-
-
 def _text_of(data: bytes, errors: str = "strict") -> str:
-    return io.TextIOWrapper(io.BytesIO(data), encoding_of(data), errors).read().lstrip(_BOM)
-
-
-def _problem_in(line: str, encoding: str) -> str:
-    found = None if line.isascii() else _UNDECODABLE.search(line)
-    return _not_text(encoding, ord(found[0]) & 0xFF) if found else ""
+    """A carriage return in a text that has line feeds is content, as in a progress bar."""
+    text = data.decode(encoding_of(data), errors).lstrip(_BOM)
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
 def _marking(encoding: str) -> str:

@@ -124,8 +124,8 @@ class BulkSubmit:
             yield batch
 
     def _line(self, reader: LineReader, text: str) -> Line:
-        if problem := reader.problem_in(text):
-            raise BadLineError(problem)
+        if reader.problem:
+            raise BadLineError(reader.problem)
         return Line(reader.number, task_of(text, reader.number, self._defaults), text)
 
     async def _submit(self, lines: Sequence[Line]) -> None:
