@@ -29,6 +29,7 @@ EXEMPT = {
     "coord.embedded.repository": "the files in which git records a worktree",
     "coord.embedded.sockets": "opens a directory",
     "coord.embedded.spawning": "the script that Python is running, up to a limit",
+    "coord.storage.values.sqlite": "syncs a database, and reads nothing",
     "chaos.nemeses.disks": "a node's logs and WAL",
     "chaos.nodes.control": "its own control files",
     "chaos.report.html": "logs",

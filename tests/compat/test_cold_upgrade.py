@@ -15,7 +15,6 @@ import pytest
 import structlog
 
 from coord.client import NoLeaderError
-from coord.core.base.levels import LOWEST_LEVEL
 from coord.localcluster.launch import node_command, node_environment
 from coord.node.node import CannotStartError, Node
 from tests.compat.cluster_recorder import node_settings
@@ -111,7 +110,7 @@ async def test_one_node_does_not_raise_the_level_of_the_last_release(
         await new.start()
         stack.push_async_callback(new.stop)
         await eventually(lambda: reports(logged), 60)
-        assert f"`coord cluster level raise --to {LOWEST_LEVEL}`" in reports(logged)[0]
+        assert "`coord cluster level raise`" in reports(logged)[0]
         leadership, led = new.server.leadership, asyncio.Event()
         leadership.on_change(lambda now: led.set() if now.is_leader else None)
         await client.cluster.transfer_leader("n1")
@@ -119,7 +118,7 @@ async def test_one_node_does_not_raise_the_level_of_the_last_release(
         await eventually(lambda: leadership.leader_id in ("n2", "n3"), 60, "n1 hands over")
         assert (await client.cluster.level()).level == facts["level"]
         assert not leadership.has_caught_up
-        await client.cluster.raise_level(LOWEST_LEVEL)
+        await client.cluster.raise_level()
         await eventually(lambda: leadership.has_caught_up, 60, "n1 serves")
 
 

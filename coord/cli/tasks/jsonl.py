@@ -57,8 +57,8 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
 
 
 def rounded_payload(line: str) -> bytes | None:
-    """Reads stored data: the payload with which releases up to 0.8.0 stored a line's idempotency
-    key, whose numbers were converted to floats. Return None if they accepted no such payload."""
+    """Reads stored data: the payload of a line with its numbers converted to floats, as a stored
+    idempotency key may have it. Return None if there is no such payload."""
     value = json.loads(line).get("payload", "")
     try:
         return None if isinstance(value, str) else _as_json(value).encode()

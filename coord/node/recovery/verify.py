@@ -105,8 +105,8 @@ def verify(reader: BackupReader) -> Summary:
 
 
 def _former_digest(machine: Machine) -> str:
-    """Return the digest that builds up to 0.7.0 computed for a state that they had loaded, as in an
-    offline backup. They kept the kinds of workflow jobs as plain numbers. Changes `machine`."""
+    """Reads stored data: the digest in some offline backups, which was computed with the kinds of
+    workflow jobs as plain numbers. Changes `machine`."""
     left = flow_tables(machine.state).left
     for key in list(left):
         left.insert(key, tuple([job._replace(kind=int(job.kind)) for job in left.remove(key)]))

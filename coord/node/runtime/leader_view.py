@@ -100,8 +100,8 @@ class LeaderView:
         if self.leader_id in older and not self._replicator.status().catching_up:
             return (
                 f"the cluster is at feature level {level}, but this release needs level "
-                f"{LOWEST_LEVEL}: run `coord cluster level raise --to {LOWEST_LEVEL}`, or stop all "
-                "nodes and start the new release on each (docs/operations/upgrading.md)"
+                f"{LOWEST_LEVEL}: run `coord cluster level raise`, or stop all nodes "
+                "and start the new release on each (docs/operations/upgrading.md)"
             )
         return ""
 

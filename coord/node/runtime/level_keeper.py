@@ -141,7 +141,7 @@ class LevelKeeper(Generic[OutcomeT]):
             return None
         builds = {node: top for node, top in self._replicator.member_levels.items() if top}
         if not self._state_machine.state.revision and not self.level:
-            return min(self._founding_level, *builds.values())
+            return min([self._founding_level, *builds.values()])
         # A raise cannot be undone, so it needs a majority that the operator has upgraded.
         voters = [node for node, member in self._leadership.members.items() if not member.learner]
         upgraded = sum(builds.get(node, 0) >= self._founding_level for node in voters)

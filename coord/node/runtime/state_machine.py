@@ -28,7 +28,6 @@ from coord.node.runtime.gc import building
 from coord.replication.port import DigestGivenUpError, DigestSource, OnKeys, SnapshotSource
 from coord.storage.values.front import Values
 
-_FIRST_SCHEME: Final = "coord-0.1.0"
 # Requests wait while a chunk is made, and a full one would hold over a thousand tasks.
 _SNAPSHOT_CHUNK_ROWS: Final = 64
 _HEAVY_EXPIRIES: Final = 200  # a few ms of work
@@ -38,8 +37,7 @@ AppliedCallback = Callable[[Iterable[Event]], None]
 
 class StateDigest:
     """A `DigestSource`. Builds that follow the same rules keep the same state in the same rows, so
-    the level determines the scheme. The scheme of level 0 has the name that the first release gave
-    it."""
+    the level determines the scheme."""
 
     def __init__(self, digester: Digester, level: int) -> None:
         self._digester = digester
@@ -48,7 +46,7 @@ class StateDigest:
     @property
     def scheme(self) -> str:
         """See `DigestSource.scheme`."""
-        return f"coord-level-{self._level}" if self._level else _FIRST_SCHEME
+        return f"coord-level-{self._level}"
 
     def next_slice(self) -> str | None:
         """See `DigestSource.next_slice`."""

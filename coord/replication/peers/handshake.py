@@ -21,8 +21,7 @@ MAX_HANDSHAKE_BYTES = 4096
 MAX_RUN_ID = 64
 _MAX_ID_LENGTH = 256
 _MAX_FIELDS = 32
-# Builds without epochs ignore a field that they do not know, but refuse another cluster's name.
-_RESTORED = "/restored"
+_RESTORED = "/restored"  # follows the name of a restored cluster on the wire
 _HEXADECIMAL = re.compile("[0-9a-f]{0,64}")
 _NOT_HERE = (
     "a different cluster or node is at this address; check cluster_id, the node ids and the peer "
@@ -79,11 +78,11 @@ class Hello:
     to reach `target_id`.
 
     `level` is the highest feature level that its build supports. `run_id` is drawn at random for
-    each run; it is empty if the build draws none. `runs` has the numbers and ids of the last runs
+    each run. `runs` has the numbers and ids of the last runs
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
     TLS. `lineage`: see `coord.replication.epoch`. `recovered_index`: the last log index that this
-    run found on disk; None if the build does not report it. `address` and `founders_hash`:
+    run found on disk. `address` and `founders_hash`:
     see `OwnRun`; they are meant for a node that does not know this one."""
 
     cluster_id: str
@@ -97,7 +96,7 @@ class Hello:
     runs: tuple[tuple[int, str], ...] = ()
     forward_key: str = field(default="", repr=False)
     lineage: Lineage = NEVER_RESTORED
-    recovered_index: int | None = None
+    recovered_index: int = 0
     address: str = ""
     founders_hash: str = ""
 
@@ -157,8 +156,8 @@ def decode_hello(payload: memoryview) -> Hello:
     forward_key = values.get("forward_key", "")
     if type(forward_key) is not str or len(forward_key) > _MAX_ID_LENGTH:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the forwarding key is invalid")
-    recovered = values.get("recovered")
-    if recovered is not None and (type(recovered) is not int or recovered < 0):
+    recovered = values.get("recovered") or 0
+    if type(recovered) is not int or recovered < 0:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the recovered log index is invalid")
     address, founders_hash = values.get("address", ""), values.get("founders_hash", "")
     if type(address) is not str or (address and not _is_address(address)):
@@ -277,7 +276,7 @@ def check_hello(
 
 
 def _level_of(values: dict[Any, Any]) -> int:
-    """Return the feature level. Builds from before the introduction of levels send none."""
+    """Return the feature level, or 0 if none is given, so that the refusal names the cause."""
     level = values.get("level", 0)
     if type(level) is not int or not 0 <= level <= MAX_LEVEL:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the feature level is invalid")

@@ -11,7 +11,7 @@ A copy that was made during the latest run, such as a volume snapshot, passes th
 leader can detect it: its log ends before an entry that the node acknowledged in that run.
 
 A node with a new directory has promised nothing. It may count from any number, and is told where to
-start (`JoinProtocol`). Builds that draw no id are not checked. Pure.
+start (`JoinProtocol`). Pure.
 """
 
 from __future__ import annotations
@@ -56,8 +56,6 @@ class PeerRuns:
         limit = latest_run(self._wall_ms(), own.boot_id, last)
         if number > limit:
             raise RefusedError(Refusal.BEYOND_REASON, _beyond(node_id, number, limit))
-        if not hello.run_id:
-            return
         if not hello.is_new:
             if number < last:
                 raise RefusedError(Refusal.OLDER_COPY, _older(node_id, number, last))
@@ -73,7 +71,7 @@ class PeerRuns:
     def _check_log(self, hello: Hello, previous_run: int) -> None:
         """Refuse a peer that lacks entries which a previous run with its directory acknowledged."""
         found, needed = hello.recovered_index, self._acknowledged(hello.node_id, previous_run)
-        if found is not None and found < needed:
+        if found < needed:
             raise RefusedError(Refusal.OLDER_COPY, _shorter(hello.node_id, found, needed))
 
     def _remember(self, node_id: str, run: PeerRun) -> None:

@@ -2,7 +2,7 @@
 support, and the level in force. A build that does not support the level in force may not take part.
 Pure.
 
-The state machine defines what a level means. A build that advertises none counts as level 0.
+The state machine defines what a level means.
 """
 
 from __future__ import annotations
@@ -42,10 +42,6 @@ class Levels:
     def is_too_low(self, level: int) -> bool:
         """Return whether a build that supports at most `level` may not take part."""
         return level < self.required
-
-    def supports(self, peer_id: str, level: int) -> bool:
-        """Return whether the build of a peer is known to support this level."""
-        return self._heard.get(peer_id, 0) >= level
 
     def behind(self) -> Collection[str]:
         """Return the peers whose builds are known to be too old."""

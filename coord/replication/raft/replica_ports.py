@@ -96,6 +96,6 @@ class OwnRun:
     is_new: bool = False
     runs: tuple[PeerRun, ...] = ()
     lineage: Lineage = NEVER_RESTORED
-    recovered_index: int | None = None
+    recovered_index: int = 0
     address: str = ""
     founders_hash: str = ""

@@ -2,7 +2,7 @@
 
 Copies of one disk have the same series, and can reach the same terms and indexes. So each leader
 draws a random *branch* ID, commits it to the log, and puts it into the names of its files. A later
-leader records the index at which that branch ended. Files from below feature level 14 have the
+leader records the index at which that branch ended. Files that name no branch have the
 branch "". See docs/internals/restore.md."""
 
 from __future__ import annotations
@@ -22,8 +22,7 @@ _SCHEDULED: Final = re.compile(
 
 
 def new_branch() -> str:
-    """Return a branch ID. It has only digits, so that release 0.8.0 takes our backups for scheduled
-    ones and rejects them as too new. Otherwise it would silently restore an older file."""
+    """Return a branch ID. It has only digits, because it is part of a number in file names."""
     lowest = 10 ** (BRANCH_DIGITS - 1)
     return str(lowest + secrets.randbelow(9 * lowest))
 

@@ -63,7 +63,7 @@ class History:
         if self.replaces is not None:
             seen = self.replaces.get(other.tip_key, -1)
             return other.tip.last <= seen or other.tip.name in self.replaces
-        # Release 0.8.0 recorded nothing, so only the dates are left.
+        # Stored files without a branch have no such record, so only the dates are left.
         began_ms = next(one.from_ms for one in self.periods if one.backups)
         is_related = self.is_restored and self.cluster_id == other.cluster_id
         return is_related and began_ms > other.periods[-1].until_ms

@@ -1,4 +1,5 @@
-"""Finds forks among files from below feature level 14, which do not name their branch.
+"""Reads stored data: backup files from below feature level 14, which do not name their branch. This
+module finds the forks among them.
 
 Such a copy began a new chain with a full backup, so the sides of a fork are separate periods."""
 

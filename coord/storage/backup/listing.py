@@ -57,7 +57,7 @@ def list_backups(location: Location) -> Listing:
 def list_for_restore(
     destination: Destination, series: str = "", key: BackupKey | None = None
 ) -> Listing:
-    """Like `list_destination`, but this also looks for forks among the files of older releases.
+    """Like `list_destination`, but this also looks for forks among the files that name no branch.
     If they are encrypted, it needs their key to find all."""
     listing = list_destination(destination, series)
     listing.histories[:] = [

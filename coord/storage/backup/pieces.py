@@ -22,8 +22,7 @@ from coord.storage.backup.errors import BackupExistsError, DamagedBackupError
 from coord.storage.backup.format import BackupReader, BackupWriter
 from coord.storage.backup.manifest import Manifest
 
-# The branch and the term share one number. Release 0.8.0 would skip a name with a fifth, and
-# restore an older state without saying so.
+# The branch and the term share one number, so names with and without a branch have the same parts.
 _TERM_DIGITS: Final = 12
 _NAME: Final = re.compile(
     rf"(.+)\.(\d+)-(\d+)-(?:(\d{{{BRANCH_DIGITS}}})(?=\d{{{_TERM_DIGITS}}}))?(\d+)-(\d+)"

@@ -5,7 +5,7 @@ a clean stop, the end is known. If the WAL is shorter at the next start, it has 
 that was promised.
 
 The mark is removed, durably, before anything is written to the WAL again. A damaged mark counts
-as none. A missing mark is accepted as well, because older builds write none.
+as none. A missing mark is accepted as well, because a crash leaves none.
 """
 
 from __future__ import annotations

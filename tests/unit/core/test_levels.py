@@ -63,7 +63,7 @@ def test_a_command_to_a_later_level_stops_the_node() -> None:
         decode(CommandKind.RAISE_LEVEL, raw)
 
 
-@pytest.mark.parametrize(("level", "scheme"), [(0, "coord-0.1.0"), (1, "coord-level-1")])
+@pytest.mark.parametrize(("level", "scheme"), [(14, "coord-level-14"), (15, "coord-level-15")])
 def test_digests_are_compared_within_one_level(level: int, scheme: str) -> None:
     machine = Machine()
     assert StateDigest(machine.digest_slices(), level).scheme == scheme

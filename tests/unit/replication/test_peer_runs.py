@@ -103,7 +103,6 @@ def test_a_log_that_lacks_an_acknowledged_entry_is_refused_every_time() -> None:
     "change",
     [
         pytest.param({"recovered_index": 40}, id="complete log"),
-        pytest.param({"recovered_index": None}, id="older build"),
         pytest.param({"boot_id": 5, "run_id": "r5"}, id="reconnect"),
         pytest.param({"runs": ((6, "r6"),), "is_new": True}, id="rebuilt"),
         pytest.param({"runs": ((6, "r6"),)}, id="re-added without this leader"),
@@ -163,13 +162,6 @@ def test_a_new_directory_counts_from_anywhere() -> None:
     assert runs.known == {"a": (6, "new")}
     runs.take(hello(6, "newer", is_new=True), OWN)
     runs.take(hello(6, "newer"), OWN)
-
-
-def test_builds_that_draw_no_id_are_not_judged() -> None:
-    runs = PeerRuns({"a": (5, "r5")})
-    runs.take(hello(4, ""), OWN)
-    runs.take(hello(50, ""), OWN)
-    assert runs.known == {"a": (5, "r5")}
 
 
 @pytest.mark.parametrize("run_id", ["", "r"])
@@ -331,15 +323,6 @@ async def test_of_two_processes_in_one_run_the_second_is_refused() -> None:
         assert "two copies of its data directory were started" in clone.copied[0][1]
         assert a.copied == []
         assert a.transport.connected("b")
-
-
-async def test_a_build_without_run_ids_is_taken() -> None:
-    async with Node("b", runs=PeerRuns({"a": (9, "nine")})) as b:
-        b.transport.set_peers({"a": "127.0.0.1:1"})
-        raw = await RawPeer.dial(b.port)
-        raw.writer.write(old_hello("a", "b", boot_id=3))
-        assert msgpack.unpackb(await raw.answer())["refused"] is None
-        await raw.close()
 
 
 @pytest.mark.parametrize(

@@ -299,13 +299,16 @@ async def test_a_connection_of_an_earlier_boot_cannot_replace_a_later_ones() -> 
         b.transport.set_peers({"a": "127.0.0.1:1"})
         current = await welcome(b.port, boot_id=2)
         stale = await RawPeer.dial(b.port)
-        stale.hello("a", "b", boot_id=1)
+        stale.hello("a", "b", boot_id=1, is_new=True)
         assert refusal(await stale.answer()) == Refusal.SUPERSEDED
         await stale.close()
         await current.close()
         await eventually(lambda: not b.transport._accepted)
         # A node that lost its data counts its boots anew and is taken once the old one is gone.
-        await (await welcome(b.port, boot_id=1)).close()
+        rebuilt = await RawPeer.dial(b.port)
+        rebuilt.hello("a", "b", boot_id=1, is_new=True)
+        assert refusal(await rebuilt.answer()) == "None"
+        await rebuilt.close()
 
 
 async def test_reconnects_after_the_peer_restarted() -> None:

@@ -1,1 +1,1 @@
-"""The value store of feature level 10 and later: append-only files. Start with `store`."""
+"""The value store: append-only files. Start with `store`."""
