@@ -149,7 +149,7 @@ class AsyncTaskContext(BaseContext):
 
     @overload
     def once(
-        self, name: str, act: Callable[[], Awaitable[_T]], /, *, repeatable: bool = False
+        self, name: str, act: Callable[[], Awaitable[_T]], *, repeatable: bool = False
     ) -> Coroutine[Any, Any, _T]: ...
     @overload
     def once(
@@ -161,10 +161,10 @@ class AsyncTaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> Coroutine[Any, Any, _T]: ...
-    @markcoroutinefunction
+    @markcoroutinefunction  # type: ignore[misc]  # as in `TaskContext.once`
     def once(
         self,
-        act: Any,
+        act: Any = None,
         /,
         *args: Any,
         key: str | None = None,
@@ -600,7 +600,7 @@ class TaskContext(BaseContext):
         return value
 
     @overload
-    def once(self, name: str, act: Callable[[], _T], /, *, repeatable: bool = False) -> _T: ...
+    def once(self, name: str, act: Callable[[], _T], *, repeatable: bool = False) -> _T: ...
     @overload
     def once(
         self,
@@ -611,9 +611,9 @@ class TaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> _T: ...
-    def once(
+    def once(  # type: ignore[misc]  # `name` and `act` may arrive in `kwargs`
         self,
-        act: Any,
+        act: Any = None,
         /,
         *args: Any,
         key: str | None = None,

@@ -11,9 +11,12 @@ from typing import Any
 import pytest
 
 import coord.client
+from agentnode import AsyncTaskContext, Registry, TaskContext
+from agentnode.replay.journal.call import effect_of
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.localcluster.cluster import DEFAULT_BASE_PORT
 from coord.localcluster.dev import DEFAULT_NODES
+from coord.testing import LocalCluster
 from tests.compat import api_tool
 from tests.compat.api_tool import Record
 from tests.support.old_build import LAST_RELEASE
@@ -86,3 +89,39 @@ def test_a_changed_command_or_message_is_caught(
 
 def test_defaults_that_the_record_lacks_are_unchanged() -> None:
     assert (DEFAULT_ENDPOINTS, DEFAULT_NODES, DEFAULT_BASE_PORT) == ("127.0.0.1:7400", 3, 7400)
+
+
+async def test_once_takes_name_and_act_as_keywords() -> None:
+    registry = Registry()
+
+    async def three() -> int:
+        return 3
+
+    @registry.task()
+    def blocking(payload: None, ctx: TaskContext) -> list[object]:
+        return [
+            ctx.once(name="a", act=lambda: 1),
+            ctx.once("b", act=lambda: 2, repeatable=True),
+            ctx.once("a", lambda: "again"),
+            ctx.once(lambda name, act: name + act, name="x", act="y", key="c"),
+        ]
+
+    @registry.task()
+    async def awaiting(payload: None, ctx: AsyncTaskContext) -> int:
+        return await ctx.once(name="a", act=three)
+
+    async with LocalCluster() as cluster:
+        cluster.work(registry)
+        for kind, result in (("blocking", [1, 2, 1, "xy"]), ("awaiting", 3)):
+            submitted = await cluster.client.tasks.submit("default", type=kind)
+            (task,) = await cluster.client.tasks.wait([submitted.task_id])
+            assert json.loads(task.result) == result
+
+
+@pytest.mark.parametrize(
+    ("first", "args", "kwargs"),
+    [(None, (), {"act": int}), (None, (), {"name": "a"}), ("a", (int,), {"act": int})],
+)
+def test_once_rejects_incomplete_or_repeated_arguments(first: Any, args: Any, kwargs: Any) -> None:
+    with pytest.raises(TypeError, match="once takes"):
+        effect_of(first, args, kwargs, None)

@@ -194,16 +194,24 @@ def step_of(
 
 
 def effect_of(
-    act: Callable[..., Any] | str, args: Sequence[Any], kwargs: Mapping[str, Any], key: str | None
+    act: Callable[..., Any] | str | None,
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    key: str | None,
 ) -> Call:
     """Return the call of an effect from the arguments of `once`: a function with its arguments and
     a key, or a name and a function without arguments."""
-    if isinstance(act, str) and (args or key is None):
-        if key is not None or kwargs or len(args) != 1:
+    if act is None or isinstance(act, str):
+        rest = dict(kwargs)
+        name = rest.pop("name", None) if act is None else act
+        functions = [*args, rest.pop("act")] if "act" in rest else args
+        if key is not None and not functions:  # the function has returned None or a string
+            raise not_a_function("once", act, ", key=...")
+        if not isinstance(name, str) or key is not None or rest or len(functions) != 1:
             raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
-        if not callable(args[0]):
-            raise not_a_function("once", args[0], ", key=...")
-        return Call(Kind.EFFECT, check_key(act), True, Any, args[0])
+        if not callable(functions[0]):
+            raise not_a_function("once", functions[0], ", key=...")
+        return Call(Kind.EFFECT, check_key(name), True, Any, functions[0])
     if not callable(act):
         raise not_a_function("once", act, ", key=...")
     if key is None:
