@@ -27,6 +27,7 @@ from coord.storage.values.port import ValueStore
 from coord.storage.wal.errors import SyncFailedError
 
 _POLL_S: Final = 0.05
+_SHORTEST_STEP_S: Final = 0.005  # a step may do nothing but wait
 _FIRST_PAUSE_S: Final = 5.0
 _MAX_PAUSE_S: Final = 3_600.0
 _REST: Final = 10.0  # the shortest pause after a wipe, as a multiple of its duration
@@ -136,7 +137,7 @@ class Wiper(Part):
         now = asyncio.get_running_loop().time
         began = now()
         while await self._on_store(lambda store: store.rewrite()):
-            await asyncio.sleep(now() - began)
+            await asyncio.sleep(max(now() - began, _SHORTEST_STEP_S))
             began = now()
 
     async def _on_store(self, job: Callable[[ValueStore], Any]) -> Any:

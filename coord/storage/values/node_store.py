@@ -92,12 +92,14 @@ class NodeStore:
         return more
 
     def rewrite(self) -> bool:
-        """See `ValueStore.rewrite`. Deleted values leave a database only with the database."""
+        """See `ValueStore.rewrite`. Deleted values stay in a database, so this waits until
+        `maintain` has copied and deleted it."""
+        if self._database.has_damage:
+            raise OSError(f"a damaged {FILE_NAME} is still needed to repair missing values")
         if self._database.exists:
-            raise OSError(
-                f"its values are still being copied from {FILE_NAME}, which needs "
-                f"{self._bytes_to_finish >> 20:,} MiB of free disk space"
-            )
+            if _free_bytes(self._directory) < (needed := self._bytes_to_finish):
+                raise OSError(f"copying {FILE_NAME} needs {needed >> 20:,} MiB of free disk space")
+            return True
         return self._segments.rewrite()
 
     @property

@@ -21,7 +21,6 @@ from tests.compat.in_flight_frameworks import ASSISTANTS
 from tests.compat.test_released_data import unpack, upgraded
 from tests.support.chat import Site
 from tests.support.people import files_with
-from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -92,7 +91,6 @@ async def test_every_framework_with_finished_and_waiting_turns(tmp_path):
 
 async def test_the_waiting_graph_of_a_release_is_erased(tmp_path):
     async with upgraded(unpack("0.4.0", tmp_path), tmp_path, "directory", False) as (client, *_):
-        await eventually(lambda: not any(tmp_path.rglob("values.db")))  # a wipe fails until then
         (head,) = await client.kv.get_prefix("langgraph/head/")
         thread = head.key.decode().split("/")[2]
         assert await places(client, tmp_path, "before", thread) == 2

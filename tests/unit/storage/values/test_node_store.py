@@ -62,8 +62,7 @@ def test_nothing_changes_before_the_level_is_raised(data: Path) -> None:
         before = files_in(data)
         store.delete(KEYS[:10])
         settle(store)
-        with pytest.raises(OSError, match="still being copied"):
-            store.rewrite()
+        assert store.rewrite()
     assert files_in(data) == before
     assert '"format": 1' in (data / "IDENTITY").read_text()
 
@@ -147,6 +146,8 @@ def test_a_migration_waits_for_space(data: Path, monkeypatch: pytest.MonkeyPatch
             patch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=1 << 20))
             settle(store)
             assert not list(data.glob("values/*.keys"))
+            with pytest.raises(OSError, match="needs 64 MiB of free disk space"):
+                store.rewrite()
             store.write(NEW)
             store.delete(KEYS[:50])
         settle(store)
@@ -202,7 +203,6 @@ def test_a_wipe_reaches_the_database_and_the_segments(data: Path, steps: int) ->
         for _ in range(steps):
             store.maintain(0, complete=True)
         store.delete(list(erased))
-        settle(store)
         while store.rewrite():
             store.maintain(1 << 30, complete=True)
         assert held(store) == {key: one for key, one in (OLD | NEW).items() if key not in erased}
