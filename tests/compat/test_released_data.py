@@ -295,3 +295,10 @@ async def test_schedules_and_retention_continue(facts: Facts, tmp_path: Path) ->
         await until(has_fired)
         await clocks.skip(client, 61)
         assert (await client.tasks.get(facts["dead"])).state is TaskState.DEAD
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.3.0"])
+async def test_the_time_without_records_of_costs_is_a_gap(facts: Facts, tmp_path: Path) -> None:
+    async with upgraded(facts, tmp_path, "directory", raise_level=False) as (client, *_):
+        assert [gap.reason for gap in (await client.history.cost()).gaps] == ["upgrade"]

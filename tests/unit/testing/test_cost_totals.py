@@ -25,6 +25,7 @@ from coord.core.costs.state import cost_tables
 from coord.testing import LocalCluster
 from tests.support.dashboard import dashboard
 from tests.support.deployments import checked_cluster
+from tests.support.old_rules import found_at
 from tests.support.pages import Shell
 
 agent = Agent(queue="llm")
@@ -169,29 +170,6 @@ async def test_partial_hours_are_exact_while_the_history_has_them(cluster) -> No
     assert await parts() == [(count, ["rounded"]) for count in (3, 0, 0, 6, 0, 6)]
     report = await client.history.cost(interval_ms=hours(1))
     assert ([one.calls for one in report.intervals.values()], report.gaps) == ([3, 3, 3], ())
-
-
-async def test_calls_around_a_new_label_count_once() -> None:
-    async with checked_cluster() as cluster:
-        client = cluster.client
-        await limit_tenants(client)
-
-        async def calls(count: int) -> None:
-            for _ in range(count):
-                await call(client, tenant="acme", team="red")
-
-        async def change() -> None:
-            await calls(3)
-            await client.history.set_cost_label("team")
-
-        await asyncio.gather(change(), *[call(client, queue=f"q{n}") for n in range(20)])
-        await calls(2)
-        assert await spent(client) == ({"": 20, "acme": 5}, [])
-        assert await spent(client, "label:team") == ({"": 20, "red": 5}, [])
-        await cluster.advance(days=30)
-        assert await spent(client, labels={"tenant": "acme"}) == ({"acme": 5}, [])
-        assert await spent(client, labels={"team": "red"}) == ({"acme": 2}, ["expired"])
-        assert await spent(client, since_unix_ms=now_ms(cluster) - days(20)) == ({}, [])
 
 
 async def test_a_label_that_is_tracked_again_counts_nothing_twice(cluster) -> None:
@@ -359,3 +337,29 @@ async def test_the_command_and_the_page_show_charges() -> None:
         assert [(one["key"], one["amount"]) for one in charges] == [("", 2_000), ("cent", 700)]
         page = await user.get("cost", key="tenant", since="365d")
         assert page.texts("td")[-4:] == ["acme", "tokens", "(total)", "2,700"]
+
+
+async def test_calls_around_an_upgrade_and_a_new_label_count_once(monkeypatch) -> None:
+    found_at(monkeypatch, 9)
+    async with checked_cluster() as cluster:
+        client = cluster.client
+        await limit_tenants(client)
+
+        async def calls(count: int) -> None:
+            for _ in range(count):
+                await call(client, tenant="acme", team="red")
+
+        async def change() -> None:
+            await calls(3)
+            await client.cluster.raise_level()
+            await calls(3)
+            await client.history.set_cost_label("team")
+
+        await asyncio.gather(change(), *[call(client, queue=f"q{n}") for n in range(20)])
+        await calls(2)
+        assert await spent(client) == ({"": 20, "acme": 8}, [])
+        assert await spent(client, "label:team") == ({"": 20, "red": 8}, [])
+        await cluster.advance(days=30)
+        assert await spent(client, labels={"tenant": "acme"}) == ({"acme": 5}, ["expired"])
+        assert await spent(client, labels={"team": "red"}) == ({"acme": 2}, ["expired"])
+        assert await spent(client, since_unix_ms=now_ms(cluster) - days(20)) == ({}, [])

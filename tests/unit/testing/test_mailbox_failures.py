@@ -13,6 +13,7 @@ from agentnode import Agent, Context, PermanentError, Retry, TaskContext, WaitTi
 from coord.client import CoordError, InvalidArgumentError, TaskFailedError, TaskFilter, TaskState
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
+from tests.support.old_rules import found_at
 
 
 class Shop:
@@ -530,3 +531,22 @@ async def test_only_a_caller_that_died_gets_the_late_reply(shop: Shop) -> None:
     await shop.tasks.retry(died.task_id)
     assert [await died.result(), await coped.result()] == [["bad"], "gave up"]
     assert await shop.add("jam") == ["bad", "worse", "jam"]
+
+
+async def test_agents_from_before_the_upgrade_keep_their_state(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    found_at(monkeypatch, 8)
+    async with LocalCluster(seed=1) as cluster:
+        shop = Shop(cluster)
+        cluster.work(shop.agent)
+        await shop.send("lost", "bad", "tea")
+        dead = await shop.dead()
+        assert await shop.letters() == []
+        await cluster.client.cluster.raise_level()
+        await shop.send("worse")
+        shop.broken.clear()
+        await shop.tasks.retry(dead)
+        assert await shop.add("jam") == ["tea", "bad", "jam"]
+        assert await shop.letters() == ["worse"]
+        checked_state(cluster)

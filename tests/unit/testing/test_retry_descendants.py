@@ -13,6 +13,7 @@ from coord.client import BulkAction, TaskFailedError, TaskFilter, TaskState, Wor
 from coord.testing import crash_everywhere
 from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
+from tests.support.old_rules import found_at
 from tests.support.pages import Shell
 
 agent = Agent()
@@ -328,3 +329,17 @@ async def test_one_command_recovers_many_runs_despite_crashes_and_a_failover(cou
     assert {one.state for one in ended} == {TaskState.COMPLETED}
     assert all(prompt.startswith("down") for prompt in repeated())
     assert len(repeated()) == count * width * 3 // 4
+
+
+async def test_a_run_that_died_at_level_9_recovers_once_the_level_is_raised(monkeypatch):
+    found_at(monkeypatch, 9)
+    calls.clear()
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        runs = await outage(cluster, 1)
+        await cluster.client.tasks.retry(runs[0].task_id)
+        await failed(cluster, runs[0])
+        assert repeated() == {}
+        await cluster.client.cluster.raise_level()
+        await cluster.client.tasks.retry(runs[0].task_id)
+        await check_recovered(cluster, runs)

@@ -10,6 +10,7 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days
 from coord.client import FailedPreconditionError, TaskFailedError, TaskState
 from tests.support.deployments import checked_cluster
+from tests.support.old_rules import found_at
 from tests.support.pages import Shell
 
 agent = Agent()
@@ -227,3 +228,12 @@ async def test_a_second_retry_from_a_step_still_shows_the_effect_after_it(cluste
     await retry_from_question(cluster, run)
     assert await run.result(timeout_ms=days(1)) == "good"
     assert ledger == ["pay", "good"]
+
+
+async def test_a_run_that_died_at_level_9_after_an_effect_stays_dead(monkeypatch):
+    found_at(monkeypatch, 9)
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        run = await dead_order(cluster, "effect")
+        await cluster.client.cluster.raise_level()
+        await check_stays_dead(cluster, run)

@@ -11,6 +11,7 @@ from agentnode import Agent, Context, hours, minutes
 from coord.client import Rate, TaskSpec
 from coord.core.tasks.spec import StoredOptions
 from tests.support.deployments import check_state, checked_cluster
+from tests.support.old_rules import found_at
 
 
 @pytest.fixture
@@ -238,3 +239,20 @@ async def test_a_restart_during_a_drain_keeps_what_an_operator_has_changed(clust
     await start(cluster, new)
     rates = [(await client.limits.get(f"default/{one}")).rate.count for one in ("call", "report")]
     assert (await active(cluster), rates) == ({"both": 2}, [3, 200])
+
+
+async def test_a_rollback_to_a_version_that_started_before_the_upgrade(monkeypatch) -> None:
+    found_at(monkeypatch, 8)
+    async with checked_cluster() as cluster:
+        client, old = cluster.client, release(1, "s")
+        workers = await start(cluster, old)
+        await client.deployments.set("1")
+        assert await active(cluster) == {"s": 1}
+        await workers.stop()
+        await client.cluster.raise_level()
+        await start(cluster, old)
+        await start(cluster, release(2, "s"))
+        await client.deployments.set("2")
+        await client.deployments.set("1")
+        assert (await client.limits.get("default/report")).rate.count == 100
+        assert await active(cluster) == {"s": 1}
