@@ -1,4 +1,6 @@
-"""What a call records besides its own entry under the default rules: see `history.Aside`."""
+"""Reads stored data: default journals' asides, including the secrets that 0.5.0 recorded in them.
+
+What a call records besides its own entry under the default rules: see `history.Aside`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Which recorded outcomes a call should have taken, and which of them it corresponds to."""
+"""Reads stored data: default journals, including those of 0.3.0, which did not mark nested steps.
+
+Which recorded outcomes a call should have taken, and which of them it corresponds to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Which code has recorded each call, and whether it was edited or only ran on another Python."""
+"""Reads stored data: the marks of code in default journals, which grew from 0.3.0 to 0.6.0.
+
+Which code has recorded each call, and whether it was edited or only ran on another Python."""
 
 from __future__ import annotations
 

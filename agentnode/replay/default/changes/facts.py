@@ -1,4 +1,6 @@
-"""The calls in a journal, as records for the verifier."""
+"""Reads stored data: default journals, including those of 0.3.0 and 0.4.0, which have fewer marks.
+
+The calls in a journal, as records for the verifier."""
 
 from __future__ import annotations
 

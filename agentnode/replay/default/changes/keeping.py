@@ -1,4 +1,6 @@
-"""What an operator has allowed with `--keep`, and which new calls get recorded outcomes."""
+"""Reads stored data: the notes of `--keep` in default journals, including those of 0.4.0.
+
+What an operator has allowed with `--keep`, and which new calls get recorded outcomes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The part of a journal that a replay must follow.
+"""Reads stored data: default journals, including those of 0.3.0, which lack concurrent waits.
+
+The part of a journal that a replay must follow.
 
 The position of the last commitment is the *horizon*. Someone may have acted on every outcome up to
 there.
