@@ -72,6 +72,7 @@ from coord.client.deployment_types import PINS_LABEL, AppVersion
 from coord.common import clock
 from coord.common.causes import TIMEOUTS
 from coord.common.tracing.active import active_tracer
+from coord.core.base.levels import LOWEST_LEVEL
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
@@ -80,6 +81,10 @@ _POLL_S = 0.05
 _EXIT_RETRY_S = 1.0
 _REQUESTS_POLL_S = 5.0
 _LAST_WRITES_S = 60.0  # effects are reported for 30 s after the loss of a lease
+_LEVEL_TOO_LOW = (
+    f"this worker needs a cluster at feature level {LOWEST_LEVEL} or later: upgrade the nodes and "
+    "raise the level first (docs/operations/upgrading.md)"
+)
 _UNTRACED = nullcontext()
 _T = TypeVar("_T")
 
@@ -328,7 +333,11 @@ class Worker:
             async for claim in self._work:
                 age_s = clock.now_s() - claim.claimed_at_s
                 since = asyncio.get_running_loop().time() - age_s
-                await self._take(HeldTask(claim, lease_start=since), services)
+                held = HeldTask(claim, lease_start=since)
+                if claim.feature_level < LOWEST_LEVEL:  # such a cluster ignores what it lacks
+                    await self._settlement.give_back(held)
+                    raise WorkerRefusedError(_LEVEL_TOO_LOW)
+                await self._take(held, services)
         except CoordError as error:
             raise WorkerRefusedError(f"the cluster refused to assign work: {error}") from error
 

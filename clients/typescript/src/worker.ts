@@ -42,6 +42,7 @@ export interface WorkerOptions {
   log?: (message: string) => void;
 }
 
+const LOWEST_LEVEL = 14;
 const CHANGED = "the replay differs from the journal: "; // the cluster recognizes this prefix
 const SETTLE_MS = 5_000; // after the drain, for the last requests
 const SIGNALS = ["SIGTERM", "SIGINT"];
@@ -240,6 +241,12 @@ export class Worker {
         const { header, tasks } = await session.write(pb.Tasks.method.claim, { ...request, maxTasks }, { waitMs });
         this.#services.output.noteTerm(header?.term);
         this.#tell({ hold: tasks.map((claim) => [this.#begin(claim), claim.taskId, claim.fencingToken]) });
+        if (tasks.some((claim) => claim.featureLevel < LOWEST_LEVEL)) {
+          throw new CoordError(
+            "LEVEL_TOO_LOW",
+            `the TypeScript SDK needs feature level ${LOWEST_LEVEL}: upgrade the nodes first`,
+          );
+        }
       } catch (error) {
         if (hasReason(error, "SESSION_NOT_FOUND")) continue;
         if (!hasReason(error, "QUOTA_EXCEEDED", "LIMIT_EXCEEDED", "INTERNAL", "VALUE_LOST", "SEQUENCE_FORGOTTEN"))
@@ -299,9 +306,9 @@ export class Worker {
   }
 
   async #start(execution: Execution): Promise<void> {
-    const { type, payload, payloadForm, workflow } = execution.claim;
+    const { type, payload, payloadForm, workflow, featureLevel } = execution.claim;
     const task = this.#options.tasks.find((one) => one.name === type) as Task<unknown> | undefined;
-    if (this.#drainEnd !== undefined) {
+    if (this.#drainEnd !== undefined || featureLevel < LOWEST_LEVEL) {
       execution.end({ type: "release", reason: "its worker was stopped" });
       return;
     }
