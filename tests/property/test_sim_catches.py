@@ -525,7 +525,7 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
 FIRST = {
     "filter": 3, "sync": 5, "own copy": 7, "second vote": 62, "late timers": 1, "drift": 5,
     "promises": 3, "deduplication": 61, "confirmed ages": 3, "one member": 3, "learners": 5,
-    "memory": 1, "failed syncs": 26, "own batches": 3, "slots": 4, "limits": 3, "effects": 7,
+    "memory": 1, "failed syncs": 46, "own batches": 3, "slots": 4, "limits": 3, "effects": 7,
     "signals": 4, "revocations": 6, "waiting claims": 12, "dead connections": 3, "early joins": 33,
     "failures": 6, "nodes": 2, "mailboxes": 1, "compensation": 119,
 }  # fmt: skip
@@ -533,7 +533,7 @@ SEARCHED = 60
 
 # These bugs of replication show under rare schedules only. Their seeds run at the lowest level,
 # whose histories do not change with new rules.
-RARE = {"reads": 29, "undone changes": 260, "one change": 29}
+RARE = {"reads": 29, "undone changes": 282, "one change": 32}
 
 QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
 

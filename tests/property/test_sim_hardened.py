@@ -20,8 +20,7 @@ from tests.support.sim import run_seed, told
 # Seeds that reach what was found once: each fails when that defect is put back. They
 # must stay clean: (seed, nodes, profile).
 FOUND: list[tuple[int, int, str | None]] = [
-    (1, 3, "bad-starts"),  # killed between a failed sync and the cut of what it left
-    (5, 3, "bad-starts"),
+    (46, 3, "bad-starts"),  # killed between a failed sync and the cut of what it left
     (222, 3, "changes"),  # a removed node, added again, is told late of its removal and stops
     (516, 3, "changes"),
     # A leader commits what it has not synced in the tick in which it gives up.

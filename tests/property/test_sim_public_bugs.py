@@ -59,7 +59,7 @@ _CONFLICT = "conflicts with its snapshot"
 
 SCENARIOS = {
     "etcd-741": Scenario(_STALE, _ISOLATED, state=RareState.TWO_LEADERS),
-    "etcd-7260": Scenario("differently", (_hit(1.2, "kill"),)),
+    "etcd-7260": Scenario("differently", (_hit(1.2, "kill"),), first_seed=2),
     "etcd-8411": Scenario(_WATCH, _ISOLATED, "watches"),
     "etcd-14370": Scenario("not durable", (_hit(0.5, "slow_disk", 0.05),)),
     "etcd-15271": Scenario(_WATCH, _ISOLATED, "watches"),
@@ -94,6 +94,7 @@ SCENARIOS = {
             Fault(1.1, "kill_all", ("n1", "n2", "n3")),
         ),
         state=RareState.ALL_DOWN,
+        first_seed=2,
     ),
     "redisraft-23": Scenario("refused a write that was applied", (_hit(1, "lag", 1.5),)),
 }

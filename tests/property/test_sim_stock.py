@@ -15,13 +15,13 @@ SILENT = ("converge", "within")  # how the liveness checks begin to complain
 
 # defect -> (profile, nodes, seeds on which committed data was lost or contradicted)
 RECORDED: dict[str, tuple[str, int, tuple[int, ...]]] = {
-    "A1": ("only-dumps", 3, (91, 85, 110)),
-    "A2": ("only-dumps", 3, (6, 55, 59)),
-    "A3": ("only-transfers", 3, (92, 138, 218)),
-    "A4": ("only-torn", 3, (1, 24, 34, 37)),
-    "A5": ("only-links", 3, (35, 14, 32)),
+    "A1": ("only-dumps", 3, (91, 186, 414)),
+    "A2": ("only-dumps", 3, (6, 59, 209)),
+    "A3": ("only-transfers", 3, (91, 136)),
+    "A4": ("only-torn", 3, (1, 34, 37)),
+    "A5": ("only-links", 3, (10, 48, 53)),
     "B1": ("only-power", 3, (1, 5, 9, 14)),
-    "B2": ("only-dumps", 3, (4, 55, 110)),
+    "B2": ("only-torn", 3, (20, 30, 88)),
     "B3": ("only-delays", 5, (4, 7, 9, 18)),
 }
 

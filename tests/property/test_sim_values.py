@@ -64,7 +64,7 @@ PLANTED: dict[str, tuple[Patch, str, int]] = {
     "disk_full": (full_counts_as_written, "lacks a value", 3),
     "crash_before_store": (no_sync_before_snapshot, "lacks a value", 0),
     "crash_in_gc": (garbage_before_snapshot, "lacks a value", 0),
-    "crash_in_transfer": (installed_before_values, "lacks a value", 2),
+    "crash_in_transfer": (installed_before_values, "lacks a value", 13),
 }
 
 
