@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,8 @@ from tests.support.old_build import LAST_COMMIT, ROOT, why_missing
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1_800)]
 
 RELEASED = ("README.md", "deploy", "docs", "examples", "mkdocs.yml", "pyproject.toml", "tests")
+# The release's versions of these import a helper of scripts/gen_proto that has been deleted.
+REPLACED = ("tests/e2e/test_grpc_guide.py", "tests/support/grpc_stubs.py")
 TESTS = {
     "guides": [
         "tests/unit/docs",
@@ -39,8 +43,12 @@ TESTS = {
 # Other tests that run a page's snippets or an example are found in these folders. The release's
 # tests of deploy/ are left out, because they would only test the release's own files.
 FOLDERS = ("adapters", "e2e", "integration", "security", "typescript", "unit", "web")
-# This runs no snippet. It compares a page with the doctor's checks, to which a release may add.
-NO_SNIPPET = "tests/unit/cli/test_doctor.py::test_every_check_is_tested_and_documented"
+LEFT_OUT = (
+    # This runs no snippet. It compares a page with the doctor's checks, to which a release may add.
+    "tests/unit/cli/test_doctor.py::test_every_check_is_tested_and_documented",
+    # This expects the history of a simulator's seed, which may change.
+    "tests/e2e/test_chaos_guide.py::test_a_seed_is_replayed_and_shrunk",
+)
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +59,8 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("docs")
     archive = subprocess.check_output(["git", "archive", LAST_COMMIT, *RELEASED], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+    for name in REPLACED:
+        shutil.copy(ROOT / name, folder / name)
     for path in ROOT.iterdir():
         if path.name not in (*RELEASED, ".git"):
             (folder / path.name).symlink_to(path)
@@ -64,7 +74,7 @@ def test_the_tests_of_the_release_pass(tree: Path, part: str) -> None:
 
 @pytest.mark.parametrize("folder", FOLDERS)
 def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) -> None:
-    listed = (NO_SNIPPET, *[one for part in TESTS.values() for one in part])
+    listed = (*LEFT_OUT, *[one for part in TESTS.values() for one in part])
     found = [one for one in snippet_tests(tree, f"tests/{folder}") if not one.startswith(listed)]
     assert found
     run(tree, found)
@@ -72,6 +82,9 @@ def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) 
 
 def run(tree: Path, tests: list[str]) -> None:
     options = ["-q", "--tb=short", "--show-capture=no", "-pno:cacheprovider", "-mnot long"]
+    # Today's libraries run the tests, so today's list of their warnings applies.
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["pytest"]
+    options += [f"-W{one}" for one in settings["ini_options"]["filterwarnings"]]
     ended = subprocess.run(
         [sys.executable, "-m", "pytest", *options, *tests],
         cwd=tree,
