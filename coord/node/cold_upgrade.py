@@ -26,8 +26,8 @@ async def watch_upgrade(server: RpcServer) -> None:
         if why and why != reported:
             log.error("node.not_upgraded", why=why)
             reported = why
-        if server.levels.lacks_majority:
+        if why and leadership.is_leader:
             for node_id in leadership.older_members():
-                with suppress(ReplicationError):  # it may be down, or no voter
+                with suppress(ReplicationError):  # it may be refused, or no voter
                     await server.replicator.transfer_leadership(node_id)
         await asyncio.sleep(_CHECK_S)

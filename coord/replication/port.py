@@ -404,7 +404,7 @@ class Replicator(Protocol):
         """The highest feature level that each present member's build supports, this node included.
 
         A peer advertises its level whenever it connects. None: nothing was heard from it yet in
-        this run of this node."""
+        this run of this node, or it had an older build and cannot be reached any more."""
         ...
 
     def require_level(self, level: int) -> None:

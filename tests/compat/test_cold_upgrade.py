@@ -38,8 +38,8 @@ pytestmark = pytest.mark.slow
 
 
 def data_of(folder: Path) -> dict[object, bytes]:
-    """Return the format, the snapshots and the values of n1."""
-    files = files_in(folder / "n1/data").items()
+    """Return the format, the snapshots and the values of all nodes."""
+    files = files_in(folder).items()
     kept = ("IDENTITY", ".snapshot", ".db", ".keys", ".values")
     return {name: content for name, content in files if str(name).endswith(kept)}
 
@@ -49,32 +49,33 @@ def reports(logged: list) -> list[str]:
 
 
 @on_releases("0.1.0", "0.4.0", until="0.8.0")
-async def test_a_node_among_older_ones_changes_no_data_and_says_what_to_do(
+async def test_nodes_beside_an_older_one_change_no_data_until_it_is_stopped(
     facts: Facts, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """n2 announces the level of the release, and would give n1 a majority."""
-    before, ports, hardware = data_of(folder), free_ports(6), Clocks(facts["wall_ns"]).hardware
-    new, older = (Node(config_of(folder, facts, one, ports), hardware) for one in ("n1", "n2"))
+    """n2 announces the level of the release. n1 and n3 would be a majority without it."""
+    before, ports, clocks = data_of(folder), free_ports(6), Clocks(facts["wall_ns"])
+    nodes = Nodes(folder, 0, clocks.hardware)
+    nodes.endpoints = [config_of(folder, facts, "n1", ports).listen]
+    cluster = Cluster(folder, facts, nodes, clocks, ports)
     async with AsyncExitStack() as stack:
         logged = stack.enter_context(structlog.testing.capture_logs())
+        stack.push_async_callback(nodes.stop)
         with monkeypatch.context() as patch:
             patch.setattr("coord.node.node.HIGHEST_LEVEL", facts["level"])
             patch.setattr("coord.node.node.LOWEST_LEVEL", 0)
-            await older.start()
-        stack.push_async_callback(older.stop)
-        await new.start()
-        stack.push_async_callback(new.stop)
-        log_end = new.server.replicator.status().last_log_index
+            await cluster.start("n2")
+        await cluster.start("n1")
         await eventually(lambda: reports(logged), 60)
-        assert "on n2 is too old" in (why := reports(logged)[0])
-        assert "stop all nodes and start the new release on each" in why
-        cluster = Cluster(folder, facts, Nodes(folder, 0, hardware), None, ports)
-        cluster.nodes.endpoints = [new.config.listen]
-        async with cluster.connect() as client:
-            with pytest.raises(NoLeaderError, match="stop all nodes"):
-                await client.kv.get("kept", timeout_ms=3_000)
-        assert new.server.replicator.status().last_log_index == log_end
-    assert data_of(folder) == before
+        assert "on n2 is too old" in reports(logged)[0]
+        await cluster.start("n3")
+        client = await stack.enter_async_context(cluster.connect())
+        with pytest.raises(NoLeaderError, match="stop all nodes and start the new release on each"):
+            await client.kv.get("kept", timeout_ms=3_000)
+        older, *new = nodes.running
+        assert [one.server.leadership.leader_id for one in new] == [None, None]
+        assert data_of(folder) == before
+        await nodes.stop(older)
+        assert (await client.kv.get("last")).value == b"after the snapshot"
 
 
 @contextmanager

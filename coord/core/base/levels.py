@@ -7,7 +7,7 @@ these features, and never goes down.
 A node serves only at LOWEST_LEVEL and above. A leader raises a lower state to that level before it
 takes requests, so the rules below it only replay stored logs. An operator raises the level further,
 which the leader refuses while the build of any member does not support the new level. A new cluster
-starts at the highest level that all its members support.
+starts at the highest level that its connected members support.
 
 To change a rule, add a constant at the unreleased level, and ask `state.level >= ITS_LEVEL`. The
 old rule stays in the domain's `legacy` module, because old logs are replayed with it. Task options

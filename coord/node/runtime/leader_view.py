@@ -81,7 +81,7 @@ class LeaderView:
         return errors.catching_up()
 
     def older_members(self) -> dict[str, int]:
-        """Return the members that ran an older release when last seen, with its highest level."""
+        """Return the members that are running an older release, with its highest level."""
         builds = self._replicator.member_levels.items()
         return {node: top for node, top in builds if top is not None and top < HIGHEST_LEVEL}
 
@@ -91,13 +91,13 @@ class LeaderView:
             return ""
         older = self.older_members()
         refused = sorted(node for node, top in older.items() if top < LOWEST_LEVEL)
-        if refused and self.leader_id is None:
+        if refused:
             return (
                 f"the release on {', '.join(refused)} is too old to run alongside this one: stop "
                 "all nodes and start the new release on each, or start the old release on this "
                 "node again (docs/operations/upgrading.md)"
             )
-        if self.leader_id in older and not self._replicator.status().catching_up:
+        if older and self.leader_id is not None and not self._replicator.status().catching_up:
             return (
                 f"the cluster is at feature level {level}, but this release needs level "
                 f"{LOWEST_LEVEL}: run `coord cluster level raise`, or stop all nodes "

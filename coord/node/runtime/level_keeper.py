@@ -27,6 +27,7 @@ from coord.replication.port import ReplicationError
 log = structlog.get_logger()
 
 _LOOK_AGAIN_S = 0.05
+_CONNECT_S = 3.0  # within which a running member has reported its level
 
 
 class Builds(Protocol):
@@ -49,10 +50,7 @@ class Builds(Protocol):
 
 class LevelKeeper(Generic[OutcomeT]):
     """The level keeper of a node. A new cluster starts at `founding_level`, or at the highest
-    level that the connected members support.
-
-    `lacks_majority` is True while this node leads and must not raise the level, because most voters
-    run the previous release."""
+    level that the connected members support."""
 
     def __init__(
         self,
@@ -68,7 +66,7 @@ class LevelKeeper(Generic[OutcomeT]):
         self._proposer = proposer
         self._leadership = leadership
         self._told = 0
-        self.lacks_majority = False
+        self._unheard_until: float | None = None
         self._timers = timers
         self._founding_level = founding_level
         self._timer: Timer | None = None
@@ -92,6 +90,8 @@ class LevelKeeper(Generic[OutcomeT]):
         if (level := self._first_level()) is None:
             self._try_again()
             return
+        if self._state_machine.state.revision:
+            log.info("level_raising", before=self.level, after=level)
         try:
             self._propose(level).add_done_callback(self._raised)
         except (CallError, ReplicationError) as error:
@@ -99,7 +99,6 @@ class LevelKeeper(Generic[OutcomeT]):
 
     def rest(self) -> None:
         """Stop leading: another node leads, or none."""
-        self.lacks_majority = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -139,14 +138,15 @@ class LevelKeeper(Generic[OutcomeT]):
         """Return the level to serve at, or None if it must not be raised yet."""
         if self._replicator.has_unapplied_data:  # the log may still contain data, or a raise
             return None
-        builds = {node: top for node, top in self._replicator.member_levels.items() if top}
+        builds = self._replicator.member_levels.values()
+        lowest = min([self._founding_level, *(top for top in builds if top is not None)])
         if not self._state_machine.state.revision and not self.level:
-            return min([self._founding_level, *builds.values()])
-        # A raise cannot be undone, so it needs a majority that the operator has upgraded.
-        voters = [node for node, member in self._leadership.members.items() if not member.learner]
-        upgraded = sum(builds.get(node, 0) >= self._founding_level for node in voters)
-        self.lacks_majority = 2 * upgraded <= len(voters)
-        return None if self.lacks_majority else LOWEST_LEVEL
+            return max(lowest, LOWEST_LEVEL)
+        # The raise cannot be undone, so it waits until the operator has stopped every older node.
+        now = self._timers.time()
+        self._unheard_until = self._unheard_until or now + _CONNECT_S
+        may_be_connecting = None in builds and now < self._unheard_until
+        return None if lowest < self._founding_level or may_be_connecting else LOWEST_LEVEL
 
     def _raised(self, done: Outcome[Any]) -> None:
         if not done.cancelled() and (error := done.exception()) is not None:

@@ -301,6 +301,8 @@ class PeerTransport:
             except (OSError, TimeoutError, RefusedError) as error:
                 asked_for = f"node {peer.peer_id!r} of cluster {self._cluster_id!r}"
                 self._log.unreachable(peer.peer_id, peer.address, error, asked_for)
+                if not isinstance(error, RefusedError) and peer.incoming is None:
+                    self._levels.unreachable(peer.peer_id)
                 if isinstance(error, RefusedError) and error.refusal in _LASTING:
                     delay_ms = limits.backoff_lasting_ms
                 if isinstance(error, RefusedError) and error.members is not None:

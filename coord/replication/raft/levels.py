@@ -33,6 +33,17 @@ class Levels:
         """Note the level that a peer advertised on a new connection."""
         self._heard[peer_id] = level
 
+    def unreachable(self, peer_id: str) -> None:
+        """Forget the level of an older build that no longer runs. It may come back upgraded."""
+        if self._heard.get(peer_id, self.own) < self.own:
+            del self._heard[peer_id]
+
+    @property
+    def forbids_election(self) -> bool:
+        """True while a refused build runs whose data this node has not upgraded yet. A leader would
+        apply the log, and store its values in a format that such a build cannot read."""
+        return self.in_force < self._lowest and bool(self.behind())
+
     def require(self, level: int) -> bool:
         """Put this level in force. Return True if it is higher than the one before."""
         raised = level > self.in_force

@@ -63,6 +63,7 @@ class Voting:
             and not leads
             and not self._waits
             and not self._outbox.holds_votes
+            and not self._context.levels.forbids_election
         )
 
     def _handicap(self, now: float) -> int:
@@ -125,6 +126,7 @@ class Voting:
             self._engine.role is not Role.LEADER
             and not self._election.leader_is_fresh(now)
             and not self._outbox.holds_votes
+            and not self._context.levels.forbids_election
             and wanted > self._engine.term
             and log_is_current(candidate, own)
         )
