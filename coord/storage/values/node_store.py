@@ -45,6 +45,7 @@ class NodeStore:
             raise
         self._unlisted = list(range(KEY_PARTS))  # parts of the database's keys
         self._uncopied = bytearray()  # the keys of the current part, joined
+        self._copy_error = ""  # of the last step
 
     def write(self, values: Mapping[bytes, bytes]) -> None:
         """See `ValueStore.write`."""
@@ -99,6 +100,8 @@ class NodeStore:
         if self._database.exists:
             if _free_bytes(self._directory) < (needed := self._bytes_to_finish):
                 raise OSError(f"copying {FILE_NAME} needs {needed >> 20:,} MiB of free disk space")
+            if self._copy_error:
+                raise OSError(f"{FILE_NAME} cannot be copied: {self._copy_error}")
             return True
         return self._segments.rewrite()
 
@@ -134,8 +137,10 @@ class NodeStore:
                 joined = self._database.joined_keys(self._unlisted[-1], KEY_BYTES)
                 self._uncopied = bytearray(joined)
                 self._unlisted.pop()
-        except OSError:  # a read error may be temporary, so the database stays
+        except OSError as error:  # it may be temporary, so the database stays
+            self._copy_error = str(error)
             return False
+        self._copy_error = ""
         return True
 
     def _copy_some(self) -> None:

@@ -50,7 +50,8 @@ class SqliteValues:
     write that a crash interrupted. Raises StorageUnusableError.
 
     A damaged database has no keys. Reads still find whatever is intact in it, so damage costs only
-    what it has hit. `live_bytes` is the part of `size_bytes` that has not been deleted."""
+    what it has hit. `live_bytes` is the part of `size_bytes` that has not been deleted. `exists`
+    is True until `destroy` has succeeded, if there was a database, even a damaged one."""
 
     def __init__(self, directory: str) -> None:
         self._directory = Path(directory).absolute()
@@ -64,6 +65,7 @@ class SqliteValues:
         except BaseException:
             self.close()
             raise
+        self.exists = bool(self._databases())
 
     @property
     def is_intact(self) -> bool:
@@ -74,11 +76,6 @@ class SqliteValues:
     def has_damage(self) -> bool:
         """True if there is a damaged database, which a repair may still need."""
         return bool(self._damaged)
-
-    @property
-    def exists(self) -> bool:
-        """True if there is a database to read from, even a damaged one."""
-        return bool(self._databases())
 
     def read(self, keys: Sequence[bytes], max_bytes: int | None = None) -> list[bytes | None]:
         """See `ValueStore.read`."""
@@ -109,10 +106,9 @@ class SqliteValues:
         """Treat values as deleted. After a restart, the garbage collection finds them again."""
         if self._db is not None:
             keys = [key for key in keys if key not in self._deleted]
-            for key, length in zip(keys, _select(self._db, "length(value)", keys), strict=True):
-                if length is not None:
-                    self._deleted.add(key)
-                    self.live_bytes = max(0, self.live_bytes - length)
+            self._deleted.update(keys)  # even if the next line cannot read them
+            lengths = _select(self._db, "length(value)", keys)
+            self.live_bytes = max(0, self.live_bytes - sum(one or 0 for one in lengths))
 
     def joined_keys(self, part: int, length: int) -> bytes:
         """Return one of `KEY_PARTS` shares of the keys that have this length.
@@ -155,6 +151,7 @@ class SqliteValues:
                 raise storage_error(str(path), "remove", error) from error
             if self._directory.exists():
                 sync_directory(OsFileSystem(), str(self._directory))
+        self.exists = False
 
     def close(self) -> None:
         """See `ValueStore.close`."""

@@ -21,7 +21,8 @@ again, also on disk: one copy on disk may be older although both read the same, 
 failed and the process ended. After a store that failed half-way, the next one begins with the copy
 that was not finished.
 
-Files of older versions have a single sealed value. The first store replaces them."""
+Reads stored data: the first format of this file has a single sealed value. The first store replaces
+it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
 """A data directory's values on their way from SQLite to segments."""
 
+import errno
 import shutil
 import sqlite3
 from collections.abc import Iterator
@@ -8,6 +9,7 @@ from itertools import count
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,7 +20,7 @@ from coord.storage.values.errors import StoreReplacedError
 from coord.storage.values.node_store import NodeStore, check_space_for_upgrade
 from coord.storage.wal import DataDirectory, DataDirectoryLostError, FileSystem, OsFileSystem
 from coord.storage.wal.datadir import FIRST_FORMAT, Identity, write_identity
-from coord.storage.wal.errors import DataDirectoryError
+from coord.storage.wal.errors import DataDirectoryError, DiskFullError
 from coord.storage.wal.read_only import ReadOnlyFileSystem
 from tests.support.disk_nodes import files_in
 from tests.support.segment_trials import values
@@ -171,9 +173,23 @@ def test_a_read_error_keeps_the_database(data: Path) -> None:
         db.set_progress_handler(lambda: True, 1)  # every statement fails
         for _ in range(50):
             assert not store.maintain(0, complete=True)
+        with pytest.raises(OSError, match="cannot be copied: interrupted"):
+            store.rewrite()
+        store.delete(KEYS[:50])
         db.set_progress_handler(None, 1)
         settle(store)
-        assert held(store) == OLD
+        assert held(store) == dict(list(OLD.items())[50:])
+
+
+def test_a_wipe_waits_for_a_database_that_could_not_be_deleted(data: Path, monkeypatch) -> None:
+    with opened(data) as store:
+        with monkeypatch.context() as patch:
+            patch.setattr(Path, "unlink", Mock(side_effect=OSError(errno.ENOSPC, "no space")))
+            with pytest.raises(DiskFullError):
+                settle(store)
+        assert store.rewrite()
+        settle(store)
+        assert not (data / "values/values.db").exists()
 
 
 def test_a_damaged_database_is_left_to_the_repair(data: Path) -> None:
