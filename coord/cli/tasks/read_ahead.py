@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import io
 import os
+import select
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from contextlib import suppress
 from typing import Final
 
@@ -26,11 +27,20 @@ class LineTooLongError(Exception):
     """A line that is too long to be a task."""
 
 
+class _Blocking(io.FileIO):
+    """Waits for input on a non-blocking descriptor, whose pauses would look like its end."""
+
+    def readinto(self, buffer: Buffer, /) -> int:
+        while (count := super().readinto(buffer)) is None:
+            select.select([self], [], [])
+        return count
+
+
 class _Input(io.BufferedReader):
     """Calls `before_read` whenever its buffer is used up, because the next read may block."""
 
     def __init__(self, descriptor: int, before_read: Callable[[], None]) -> None:
-        super().__init__(io.FileIO(descriptor, closefd=False), CHUNK_BYTES)
+        super().__init__(_Blocking(descriptor, closefd=False), CHUNK_BYTES)
         self.bytes_read = self._buffered = 0
         self._before_read = before_read
 
