@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from coord.cli.cluster.doctor_backup_settings import differences
-from coord.cli.cluster.lowest_level import RAISE_LEVEL_ADVICE, level_too_low
+from coord.cli.cluster.lowest_level import level_problem
 from coord.cli.output import byte_count, duration
 from coord.client.auth_types import TokenInfo
 from coord.client.cluster_types import (
@@ -32,6 +32,7 @@ from coord.client.types import QueueInfo, RetentionPolicy
 from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.terminal.text import counted
+from coord.core.base.levels import LOWEST_LEVEL
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024
@@ -177,9 +178,10 @@ class Result(NamedTuple):
 def examine(evidence: Evidence) -> list[Finding]:
     """Run all checks."""
     findings: list[Finding] = []
+    is_too_old = isinstance(evidence.level, FeatureLevel) and evidence.level.level < LOWEST_LEVEL
     for name, check in CHECKS.items():
         results = list(check(evidence))
-        if level_too_low(evidence.level):  # the calls that it rejects would repeat that finding
+        if is_too_old:  # the calls that it rejects would repeat that finding
             results = [one for one in results if one.status is not Status.SKIPPED]
         failed = any(one.status in (Status.WARNING, Status.PROBLEM) for one in results)
         findings += [
@@ -463,8 +465,8 @@ def _saturation(evidence: Evidence) -> Iterator[Result]:
 def _versions(evidence: Evidence) -> Iterator[Result]:
     versions = {one.id: one.version.partition("+")[0] for one in evidence.reachable}
     level = evidence.level
-    if too_low := level_too_low(level):
-        yield Result(Status.WARNING, too_low, RAISE_LEVEL_ADVICE)
+    if problem := level_problem(level):
+        yield Result(Status.WARNING, *problem)
     elif len(set(versions.values())) > 1:
         listed = ", ".join(f"{node} runs {version}" for node, version in versions.items())
         yield Result(Status.WARNING, listed, "Finish the upgrade, one node at a time.")

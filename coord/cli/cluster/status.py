@@ -10,7 +10,7 @@ from dataclasses import asdict
 
 import typer
 
-from coord.cli.cluster.lowest_level import RAISE_LEVEL_ADVICE, level_too_low
+from coord.cli.cluster.lowest_level import level_problem
 from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.output import Column, duration, note, utc_time
 from coord.cli.remote import LOOK_MS, Remote, remote
@@ -24,6 +24,7 @@ from coord.client.transport.errors import (
     UnauthenticatedError,
     UnavailableError,
 )
+from coord.core.base.levels import LOWEST_LEVEL
 
 # A node is there, or it cannot be said yet whether one is.
 SLOW = {"DEADLINE_EXCEEDED", "DEADLINE_TOO_SHORT"}
@@ -47,9 +48,9 @@ async def _fetch_status(cli: Remote) -> ClusterStatus:
 async def _warn_of_low_level(client: Client) -> bool:
     """Return whether the feature level is known to be unsupported."""
     with suppress(PermissionDeniedError):
-        if finding := level_too_low(await client.cluster.level()):
-            note(f"warning: {finding}. {RAISE_LEVEL_ADVICE}")
-            return True
+        if problem := level_problem(found := await client.cluster.level()):
+            note(f"warning: {'. '.join(problem)}")
+        return found.level < LOWEST_LEVEL
     return False
 
 

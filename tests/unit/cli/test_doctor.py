@@ -420,6 +420,26 @@ def test_an_unsupported_level_is_reported_once(
     assert (status.code, status.err) == (0, f"warning: {found['message']}. {found['advice']}\n")
 
 
+@pytest.mark.parametrize(
+    ("level", "highest", "third", "message", "advice"),
+    [
+        (9, 9, 15, "is at 9, so n3 cannot serve", "Stop all nodes"),
+        (13, 14, 15, "is at 13, so n3 cannot serve", "`coord cluster level raise`"),
+        (14, 15, 9, "on n3 cannot take part at feature level 14", "it counts as down"),
+    ],
+)
+def test_a_member_that_its_release_shuts_out_is_named(
+    monkeypatch, capsys, level, highest, third, message, advice
+) -> None:
+    cli = Cli(monkeypatch, capsys)
+    members = {"n1": highest, "n2": highest, "n3": third}
+    answering(cli, evidence(level=FeatureLevel(level, highest, members)))
+    findings = cli("doctor", "-o", "json").json["findings"]
+    (found,) = [one for one in findings if one["status"] != "ok"]
+    assert found["message"].endswith(message)
+    assert advice in found["advice"]
+
+
 def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     cli = Cli(monkeypatch, capsys)
     assert cli("doctor").code == 3
