@@ -533,7 +533,7 @@ def forbidden(room: str, imported: str) -> bool:
         return False
     if imported == "coord":  # it only refuses an older Python
         return False
-    if imported == "coord.common.moved":  # the import paths of earlier releases
+    if imported == "coord.common.moved":  # only a table of recorded module names
         return False
     if imported == "coord.core.base.levels":  # only constants
         return False

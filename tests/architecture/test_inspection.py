@@ -64,7 +64,6 @@ LISTED_HOOKS = {
     "agentnode.runners.sentinels": {"register_at_fork"},
     "agentnode.worker.subprocesses": {"setrlimit"},
     "agentnode.workspace.access": {"addaudithook", "register_at_fork"},
-    "coord": {"meta_path"},
     "coord.client.embedded_store": {"register_at_fork"},
     "coord.client.transport.forks": {"register_at_fork"},
     "coord.common.processes.file_limit": {"setrlimit"},

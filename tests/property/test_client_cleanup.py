@@ -16,7 +16,6 @@ import pytest
 
 from coord.client import Client, CoordError, LockGrant
 from coord.client.transport.errors import REASONS
-from coord.core.base.levels import HIGHEST_LEVEL, SHARED_LOCKS_LEVEL
 from tests.support.faulty_calls import Fault, FaultyCalls, cancelled_in_iteration
 from tests.support.rpc import local_node
 from tests.support.virtual_time import on_virtual_time
@@ -168,9 +167,9 @@ class World:
 
 
 @contextlib.asynccontextmanager
-async def world(monkeypatch, level=HIGHEST_LEVEL):
+async def world(monkeypatch):
     async with (
-        local_node(level=level) as node,
+        local_node() as node,
         Client(node.address, session_ttl_ms=600_000, timeout_ms=TIMEOUT_MS) as client,
         Client(node.address, session_ttl_ms=600_000) as rival,
     ):
@@ -272,13 +271,6 @@ async def test_a_call_fails_with_every_error(monkeypatch, kind, action, share):
         )
 
 
-@pytest.mark.parametrize("action", ["acquire", "wait", "again", "release", "block"])
-async def test_a_cluster_that_has_no_leave_method(monkeypatch, action):
-    faults = [*map(Fault._make, itertools.product(OUTAGES, FATES))]
-    async with world(monkeypatch, SHARED_LOCKS_LEVEL - 1) as here:
-        await fail_with_each(here, "lock", action, faults)
-
-
 @pytest.mark.parametrize("kind", WAITING)
 async def test_a_waiter_gives_up_while_the_cluster_restarts(monkeypatch, kind):
     async with world(monkeypatch) as here:
@@ -333,9 +325,7 @@ async def test_a_late_repetition_does_not_outlive_the_grant(monkeypatch):
         await here.check("the request arrives after the release")
 
 
-@pytest.mark.parametrize(
-    "reason", ["LEVEL_TOO_LOW", "UNAUTHENTICATED", "LIMIT_EXCEEDED", "INTERNAL"]
-)
+@pytest.mark.parametrize("reason", ["UNAUTHENTICATED", "LIMIT_EXCEEDED", "INTERNAL"])
 async def test_a_cleanup_outlasts_errors_that_calls_do_not_repeat(monkeypatch, reason):
     async with world(monkeypatch) as here:
         grant = await here.client.semaphores.acquire("x", 1)

@@ -33,7 +33,7 @@ UPGRADE_WORKFLOW = ClientMethod(
 
 _UPGRADABLE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
 _GONE: Final = frozenset({"WORKFLOW_ENDED", "WORKFLOW_NOT_FOUND"})
-_HOLDS_FOR_ALL: Final = frozenset({"PERMISSION_DENIED", "UNAUTHENTICATED", "LEVEL_TOO_LOW"})
+_HOLDS_FOR_ALL: Final = frozenset({"PERMISSION_DENIED", "UNAUTHENTICATED"})
 
 Filter = Mapping[str, FactValue | Between] | None
 

@@ -26,7 +26,7 @@ REPLY: Final = "$reply:"
 """Followed by the ID of a request, this is the signal that carries its reply."""
 
 FAILED_REPLY: Final = REPLY + "failed:"
-"""The same for its failure. This has its own name so that no older worker takes it for a reply."""
+"""The same for its failure. This has its own name so that no worker takes it for a reply."""
 
 
 QUESTION: Final = "$question:"
