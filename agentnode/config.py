@@ -49,6 +49,8 @@ class WorkerConfig:
             raise ValueError(f"queues: must be a list of names, such as [{self.queues!r}]")
         if not self.queues or not all(self.queues):
             raise ValueError("queues: specify at least one queue, as in --queues a,b")
+        if not isinstance(self.resources, Mapping):
+            raise TypeError(f"resources: must map names to amounts, not {self.resources!r}")
         for name, low, high in (
             ("slots", 1, 10_000),
             ("lease_ttl_ms", 100, 86_400_000),
