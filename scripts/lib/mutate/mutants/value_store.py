@@ -27,8 +27,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "migration-drops-the-database-after-a-read-error",
         "coord/storage/values/node_store.py",
-        "so the database stays\n            return False",
-        "so the database stays\n            self._database.destroy()",
+        "self._copy_error = str(error)",
+        "self._database.destroy()",
         "tests/unit/storage/values/test_node_store.py",
     ),
     mutant(
