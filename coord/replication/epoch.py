@@ -52,6 +52,17 @@ def hash_of_founders(founders: Founders) -> str:
     return hashlib.sha256(repr(founders).encode()).hexdigest()[:16] if founders else ""
 
 
+def history_id_of(own: JoinState) -> str:
+    """Return the ID of a node's history (`raft.membership.identity`), or "" if it has none yet."""
+    votes = own.standing is Standing.VOTES
+    return own.history_id or (hash_of_founders(own.founders) if votes else "")
+
+
+def are_other_histories(ours: str, theirs: str) -> bool:
+    """Return whether two history IDs prove that their nodes must not exchange messages."""
+    return bool(ours and theirs) and ours != theirs
+
+
 def lineage_of(own: JoinState) -> Lineage:
     if not own.origin:
         return Lineage(own.epoch)

@@ -1,7 +1,8 @@
 """The messages between replicas. Each is a dict whose fields are checked before it has any effect.
 
 Every message has `type`, the `term` of the sender when it was made, and a stamp: `boot`, which
-grows with each run of the sender, and `number`, which grows with each message of that run. Types:
+grows with each run of the sender, and `number`, which grows with each message of that run. It also
+has `history`, the sender's history ID, once the sender has one. Types:
 
 append          the entries or heartbeat of a leader: prev_index, prev_term, entries
                 [[term, command]], commit, append (its own number, which `ack` and `seen` repeat),
@@ -40,6 +41,7 @@ vitals          the sender's measurements (see `raft.vitals`): wall_ms, sync_us 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from operator import itemgetter
 from typing import Any, Final, NoReturn, TypeGuard
@@ -54,10 +56,15 @@ MAX_INDEX = 2**62
 MAX_WORD = 64
 MAX_FOUNDERS = 64
 _MAX_CONDITION = 255
+_HISTORY_ID: Final = re.compile("[0-9a-f]{1,64}")
 
 
 class InvalidMessageError(ValueError):
     """A message of a peer is malformed. It must not have any effect."""
+
+
+class OtherHistoryError(InvalidMessageError):
+    """A message is from another cluster of the same name."""
 
 
 def _is_number(value: object) -> bool:
@@ -283,6 +290,16 @@ def check_message(raw: object) -> Message:
     elif kind == "values" and len(raw["keys"]) != len(raw["values"]):
         _refuse(kind, "values", raw)
     return raw
+
+
+def check_history(message: Message, own_id: str) -> None:
+    """Check a message that names a history other than `own_id`, which is "" in a node that has no
+    ID. Raises InvalidMessageError."""
+    named = message["history"]
+    if type(named) is not str or not _HISTORY_ID.fullmatch(named):
+        _refuse(message["type"], "history", message)
+    if own_id:
+        raise OtherHistoryError("the peer belongs to another cluster of the same name")
 
 
 def _has_numbers(kind: str, raw: Message) -> bool:

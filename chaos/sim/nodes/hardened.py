@@ -23,6 +23,8 @@ from chaos.sim.plan import SimPlan
 from coord.core.batch import Applied
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.membership import Membership
+from coord.replication.messages import OtherHistoryError
+from coord.replication.peers.handshake import Hello, RefusedError, check_hello
 from coord.replication.port import (
     Member,
     MembershipChange,
@@ -186,7 +188,10 @@ class HardenedNode(SimNode):
             if self.dies_at_values < 0:
                 self.dies_at_values, self.power_at_write = None, True
                 raise SimulatedCrash("while values were fetched")
-        self._up().receive(peer_id, message)
+        try:
+            self._up().receive(peer_id, message)
+        except OtherHistoryError:  # a real node closes the connection
+            self.peers_changed({})
 
     def lose_disk(self) -> None:
         super().lose_disk()
@@ -206,10 +211,22 @@ class HardenedNode(SimNode):
     def disconnected(self, peer_id: str) -> None:
         self.guard(lambda: self._up().disconnected(peer_id))
 
+    def refuses(self, peer: HardenedNode) -> bool:
+        """Return whether both nodes run, and this one refuses the other's handshake."""
+        if self.replica is None or peer.replica is None:
+            return False
+        own, other = self.replica.own_run, peer.replica.own_run
+        hello = Hello("sim", peer.node_id, self.node_id, other.boot_id, history_id=other.history_id)
+        try:
+            check_hello(hello, "sim", self.node_id, own.lineage, own.history_id)
+        except RefusedError:
+            return True
+        return False
+
     def call(self, peer: SimNode) -> None:
         assert isinstance(peer, HardenedNode)
         own, other = self._up().own_run, peer._up()
-        foundings = {own.founders_hash, other.own_run.founders_hash} - {""}
+        foundings = {own.history_id, other.own_run.history_id} - {""}
         if not own.is_new and len(foundings) <= 1:
             peer.guard(lambda: other.called(self.node_id, own.address))
         if peer.alive and not peer.knows(self.node_id):

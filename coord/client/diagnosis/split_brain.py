@@ -3,6 +3,7 @@
 Two leaders prove nothing, because one of them may be deposed without knowing it yet. Nor do two
 member lists, because a node may have missed a change. Only these count as proof:
 
+- The nodes have different history IDs, so their clusters were founded separately.
 - The nodes have different epochs, so a restore separates them.
 - A leader serves a linearizable read, although another node has already reported a leader of a
   later term, another leader of the same term, or a committed entry beyond that leader's log. Raft
@@ -140,7 +141,8 @@ class Survey:
 
     def _conflict(self, address: str, other: str) -> bool:
         epochs = {_epoch(self._nodes[one]) for one in (address, other)} - {None}
-        return len(epochs) > 1 or frozenset((address, other)) in self._conflicts
+        ids = {self._nodes[one].history_id for one in (address, other)} - {""}
+        return len(ids) > 1 or len(epochs) > 1 or frozenset((address, other)) in self._conflicts
 
     def _similarity(self, address: str, other: str) -> float:
         ours, theirs = (set(self._nodes[one].member_addresses) for one in (address, other))

@@ -245,6 +245,7 @@ class Incoming(_Connection):
         super().__init__(MAX_HANDSHAKE_BYTES)
         self.order = order
         self.hello: Hello | None = None  # set once accepted
+        self.is_unverified = False  # the peer named a history before this node had one
         self._max_frame_bytes = max_frame_bytes
         self._accept = accept
         self._on_message = on_message

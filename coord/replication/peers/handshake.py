@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Any
 
 from coord.common.records import dataclass
-from coord.replication.epoch import NEVER_RESTORED, Lineage, mismatch
+from coord.replication.epoch import NEVER_RESTORED, Lineage, are_other_histories, mismatch
 from coord.replication.peers.frames import FrameError, pack, unpack
 from coord.replication.raft.levels import MAX_LEVEL
 
@@ -43,6 +43,7 @@ class Refusal(StrEnum):
     CLONE = "CLONE"
     NO_CERTIFICATE = "NO_CERTIFICATE"
     OTHER_EPOCH = "OTHER_EPOCH"
+    OTHER_HISTORY = "OTHER_HISTORY"
 
 
 class RefusedError(Exception):
@@ -51,7 +52,7 @@ class RefusedError(Exception):
     `members`: the members of the cluster, as told to an unknown node. If it comes from the other
     side, it may have any shape. `by_us`: this side refuses a connection that the other would
     accept. `told`: the text for the other side, instead of the detail. `epoch`: that of the
-    refusing side, with OTHER_EPOCH."""
+    refusing side, with OTHER_EPOCH. `history_id`: the history that `members` belongs to."""
 
     def __init__(
         self,
@@ -62,6 +63,7 @@ class RefusedError(Exception):
         by_us: bool = False,
         told: str = "",
         epoch: str = "",
+        history_id: str = "",
     ) -> None:
         super().__init__(f"{refusal}: {detail}")
         self.refusal = refusal
@@ -70,6 +72,7 @@ class RefusedError(Exception):
         self.members = members
         self.by_us = by_us
         self.epoch = epoch
+        self.history_id = history_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +85,7 @@ class Hello:
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
     TLS. `lineage`: see `coord.replication.epoch`. `recovered_index`: the last log index that this
-    run found on disk. `address` and `founders_hash`:
-    see `OwnRun`; they are meant for a node that does not know this one."""
+    run found on disk. `address` and `history_id`: see `OwnRun`."""
 
     cluster_id: str
     node_id: str
@@ -98,7 +100,7 @@ class Hello:
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int = 0
     address: str = ""
-    founders_hash: str = ""
+    history_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +128,7 @@ def encode_hello(hello: Hello) -> bytes:
             "runs": [list(run) for run in hello.runs],
             "recovered": hello.recovered_index,
             "address": hello.address,
-            "founders_hash": hello.founders_hash,
+            "founders_hash": hello.history_id,
             **secret,
             **restored,
         }
@@ -159,11 +161,11 @@ def decode_hello(payload: memoryview) -> Hello:
     recovered = values.get("recovered") or 0
     if type(recovered) is not int or recovered < 0:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the recovered log index is invalid")
-    address, founders_hash = values.get("address", ""), values.get("founders_hash", "")
+    address, history_id = values.get("address", ""), values.get("founders_hash", "")
     if type(address) is not str or (address and not _is_address(address)):
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the peer address is invalid")
-    if not _is_epoch(founders_hash):
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the hash of the founders is invalid")
+    if not _is_epoch(history_id):
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the history ID is invalid")
     return Hello(
         cluster_id.removesuffix(_RESTORED),
         node_id,
@@ -177,7 +179,7 @@ def decode_hello(payload: memoryview) -> Hello:
         lineage=_lineage_of(values["lineage"]) if "lineage" in values else NEVER_RESTORED,
         recovered_index=recovered,
         address=address,
-        founders_hash=founders_hash,
+        history_id=history_id,
     )
 
 
@@ -237,6 +239,7 @@ def encode_refusal(error: RefusedError) -> bytes:
             "detail": error.told,
             "members": error.members,
             **({"epoch": error.epoch} if error.epoch else {}),
+            **({"history": error.history_id} if error.history_id else {}),
         }
     )
 
@@ -250,12 +253,13 @@ def check_answer(payload: memoryview) -> Welcome:
     if refusal is not None:
         detail, members = str(values.get("detail"))[:500], values.get("members")
         epoch = values["epoch"] if _is_epoch(values.get("epoch")) else ""
-        raise RefusedError(str(refusal)[:100], detail, members, epoch=epoch)
+        history_id = values["history"] if _is_epoch(values.get("history")) else ""
+        raise RefusedError(str(refusal)[:100], detail, members, epoch=epoch, history_id=history_id)
     return Welcome(_level_of(values))
 
 
 def check_hello(
-    hello: Hello, cluster_id: str, node_id: str, lineage: Lineage = NEVER_RESTORED
+    hello: Hello, cluster_id: str, node_id: str, lineage: Lineage, history_id: str
 ) -> None:
     """Raise RefusedError unless `hello` is for this node and from a node of its cluster.
 
@@ -273,6 +277,14 @@ def check_hello(
         raise RefusedError(Refusal.NOT_HERE, detail, told=_NOT_HERE)
     if detail := mismatch(node_id, lineage, hello.node_id, hello.lineage):
         raise RefusedError(Refusal.OTHER_EPOCH, detail, epoch=lineage.epoch)
+    if are_other_histories(history_id, hello.history_id):
+        detail = (
+            f"{node_id!r} and {hello.node_id!r} have the data of two different clusters that are "
+            f"both named {cluster_id!r}; stop the node whose data is obsolete, move its data "
+            "directory away and, if it is a member, start it again. `coord doctor` shows which "
+            "nodes belong together"
+        )
+        raise RefusedError(Refusal.OTHER_HISTORY, detail)
 
 
 def _level_of(values: dict[Any, Any]) -> int:

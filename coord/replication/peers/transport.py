@@ -6,7 +6,7 @@ connection for each peer and direction. The messages of each direction arrive in
 lost when a connection breaks. A newer connection of a peer closes the older one before it is
 accepted, and nothing from the older one is delivered after that. A connection belongs to a peer
 only after the handshake has named the right cluster, the two right nodes and a supported protocol
-version.
+version, and no other history than that of this node.
 
 Nothing here blocks, or raises an exception because of a peer's behaviour. Each outgoing buffer is
 bounded: a message that does not fit is not sent, and the caller is told. A silent connection (no
@@ -30,7 +30,7 @@ import structlog
 
 from coord.common.durations import backoff
 from coord.common.records import dataclass
-from coord.replication.epoch import mismatch
+from coord.replication.epoch import are_other_histories, mismatch
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import (
@@ -94,9 +94,9 @@ class PeerTransport:
 
     `on_called` is given the id and address of an unknown node of this cluster, and may make it a
     peer. Otherwise that node is refused, and gets the result of `members`, which may have about
-    3 KiB. On the refused side, `on_refused` is called with it. `on_copied` is called with a
-    description if a peer has seen another run of this node that cannot exist, and `on_other_epoch`
-    with the epoch of a peer whose lineage does not match.
+    3 KiB. On the refused side, `on_refused` is called with it, unless it may be from another
+    history. `on_copied` is called with a description if a peer has seen another run of this node
+    that cannot exist, and `on_other_epoch` with the epoch of a peer whose lineage does not match.
 
     `levels` has the feature levels that this build supports and requires of peers. The transport
     records there what the peers advertise. With `security`, all connections use mutual TLS, and
@@ -305,7 +305,7 @@ class PeerTransport:
                     self._levels.unreachable(peer.peer_id)
                 if isinstance(error, RefusedError) and error.refusal in _LASTING:
                     delay_ms = limits.backoff_lasting_ms
-                if isinstance(error, RefusedError) and error.members is not None:
+                if isinstance(error, RefusedError) and self._names_our_members(error):
                     self._call("on_refused", self.on_refused, peer.peer_id, error.members)
                 if isinstance(error, RefusedError) and error.refusal in _COPIED:
                     self._call("on_copied", self.on_copied, peer.peer_id, error.detail)
@@ -318,6 +318,11 @@ class PeerTransport:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(jittered_s):
                     await peer.redial.wait()
+
+    def _names_our_members(self, error: RefusedError) -> bool:
+        """Return whether a refusal has a list of members that this node may act on. A list that
+        names no history, as that of 0.9.0, could be another cluster's, and would stop this node."""
+        return error.members is not None and self._own_run().history_id in ("", error.history_id)
 
     async def _dial_once(self, peer: _Peer) -> None:
         """Use the first of the peer's IP addresses that accepts a connection."""
@@ -371,7 +376,7 @@ class PeerTransport:
             lineage=own.lineage,
             recovered_index=own.recovered_index,
             address=own.address,
-            founders_hash=own.founders_hash,
+            history_id=own.history_id,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 
@@ -436,12 +441,14 @@ class PeerTransport:
             if peer is None and self._running and self._may_be_member(hello):
                 self._call("on_called", self.on_called, hello.node_id, hello.address)
                 peer = self._peers.get(hello.node_id)
-            check_hello(hello, self._cluster_id, self._self_id, self._own_run().lineage)
+            own = self._own_run()
+            check_hello(hello, self._cluster_id, self._self_id, own.lineage, own.history_id)
+            incoming.is_unverified = bool(hello.history_id) and not own.history_id
             if peer is None:
                 raise self._unknown(hello)
             self._check_level(hello.node_id, hello.level)
             _check_namesake(peer, hello)
-            self._runs.take(hello, self._own_run())
+            self._runs.take(hello, own)
             self._supersede(peer, incoming, hello)
             if self._security is not None:
                 self._security.forward_keys.heard(
@@ -459,12 +466,11 @@ class PeerTransport:
         shows. If this node is empty, it can still adopt the caller's epoch."""
         own = self._own_run()
         is_empty = own.is_new and not own.lineage.origin
-        ours, theirs = own.founders_hash, hello.founders_hash
         return (
             (hello.cluster_id, hello.target_id) == (self._cluster_id, self._self_id)
             and hello.node_id != self._self_id
             and not hello.is_new
-            and not (ours and theirs and ours != theirs)
+            and not are_other_histories(own.history_id, hello.history_id)
             and (is_empty or not mismatch(self._self_id, own.lineage, hello.node_id, hello.lineage))
         )
 
@@ -479,7 +485,8 @@ class PeerTransport:
         """Return the refusal for an unknown node. It has the list of members, because no other
         message tells a removed node that it is no longer one."""
         detail = f"node {hello.node_id!r} is not a member known to {self._self_id!r}"
-        return RefusedError(Refusal.UNKNOWN_NODE, detail, self.members() if self._running else None)
+        members, own = self.members() if self._running else None, self._own_run()
+        return RefusedError(Refusal.UNKNOWN_NODE, detail, members, history_id=own.history_id)
 
     def _supersede(self, peer: _Peer, incoming: Incoming, hello: Hello) -> None:
         older = peer.incoming
@@ -497,6 +504,12 @@ class PeerTransport:
         peer = self._peers.get(hello.node_id)
         if peer is None or peer.incoming is not incoming:
             return
+        # The messages of 0.9.0 name no history, so only the handshake can tell.
+        if incoming.is_unverified and (history_id := self._own_run().history_id):
+            incoming.is_unverified = False
+            if are_other_histories(history_id, hello.history_id):
+                incoming.abort("this node has joined another cluster of the same name")
+                return
         if not self._call("on_message", self.on_message, hello.node_id, message):
             incoming.abort("a message could not be handled")
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from coord.replication.engine.log import EngineLog
 from coord.replication.messages import Message
+from coord.replication.raft.membership.own_join import OwnJoin
 
 Send = Callable[[str, Message], bool]
 
@@ -20,10 +21,11 @@ Send = Callable[[str, Message], bool]
 class Outbox:
     """The outgoing messages of one replica. `send(peer, message)` returns False if it fails."""
 
-    def __init__(self, send: Send, boot_id: int, log: EngineLog) -> None:
+    def __init__(self, send: Send, boot_id: int, log: EngineLog, own: OwnJoin) -> None:
         self._send = send
         self.boot_id = boot_id
         self._log = log
+        self._own = own
         self._number = 0
         self._held: deque[tuple[int, str, Message]] = deque()
         self._held_votes: list[tuple[str, Message]] = []
@@ -47,6 +49,8 @@ class Outbox:
         self._number += 1
         message["boot"] = self.boot_id
         message["number"] = self._number
+        if history_id := self._own.history_id:
+            message["history"] = history_id
         return self._send(peer_id, message)
 
     def promise(self, peer_id: str, message: Message) -> None:

@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
-from coord.replication.epoch import hash_of_founders, lineage_of
-from coord.replication.messages import Message, StampGuard, check_message, is_members
+from coord.replication.epoch import lineage_of
+from coord.replication.messages import Message, StampGuard, check_history, check_message, is_members
 from coord.replication.port import (
     DiskFault,
     Member,
@@ -33,6 +33,7 @@ from coord.replication.raft.history import HistoryLink
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.log_cache import LogCache
+from coord.replication.raft.membership.identity import MissingHistoryId
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
@@ -90,6 +91,7 @@ class Replica:
         )
         nonce = rng.getrandbits(62) if boot.join_state.standing is not Standing.VOTES else 0
         self._joining = JoinProtocol(context, self.known_peers, nonce)
+        self._missing_id = MissingHistoryId(context, rng)
         self._voting = Voting(context)
         self.reconfiguration = Reconfiguration(context, self.known_peers, self._joining)
         self._changes = RoleChanges(context, self.reconfiguration)
@@ -185,6 +187,8 @@ class Replica:
         """Do the periodic work. To be called about every 50 ms, or as `is_idle` says."""
         now = self.context.now()
         self._joining.tick()
+        if not self.own_join.history_id:
+            self._missing_id.tick()
         if self.own_join.votes:
             self._voting.tick()
         if self.engine.role is Role.LEADER:
@@ -222,15 +226,20 @@ class Replica:
     def receive(self, peer_id: str, raw: object) -> None:
         """Take a message of a peer.
 
-        Raises InvalidMessageError if the message is malformed, or has numbers that cannot be right.
-        It has had no effect in that case, and its connection should be closed."""
-        message = check_message(raw)
+        Raises InvalidMessageError if the message is malformed, is from another history, or has
+        numbers that cannot be right. It has had no effect in that case, and its connection should
+        be closed."""
+        message, history_id = check_message(raw), self.own_join.history_id
+        if "history" in message and message["history"] != history_id:
+            check_history(message, history_id)
         if peer_id not in self.known_peers.addresses:
             return
         self._plausibility.check(peer_id, message)
         if not self._stamps.is_fresh(peer_id, message):
             self._answer_late(peer_id, message)
             return
+        if not history_id:
+            self._missing_id.hear(peer_id, message)
         if self.own_join.votes or self._takes(message["type"]):
             self._handlers[message["type"]](peer_id, message)
             self.settle()
@@ -349,7 +358,7 @@ class Replica:
             lineage=lineage_of(own.stored),
             recovered_index=self._recovered_index,
             address="" if entry is None else entry.peer_address,
-            founders_hash=hash_of_founders(own.stored.founders) if own.votes else "",
+            history_id=own.history_id,
         )
 
     # Messages that are not accepted

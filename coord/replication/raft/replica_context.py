@@ -53,7 +53,7 @@ class ReplicaContext:
         self.log = _open_log(boot, ports, membership_of(boot.snapshot, self.first))
         self.electorate = Electorate(self_id, self.log.memberships.latest)
         self.own_join = OwnJoin(boot.join_state)
-        self.outbox = Outbox(ports.send, boot.boot_id, self.log)
+        self.outbox = Outbox(ports.send, boot.boot_id, self.log, self.own_join)
         self.election = Election(settings.election, rng, ports.now())
         self.engine = HardenedEngine(
             self.electorate,

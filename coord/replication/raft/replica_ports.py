@@ -88,8 +88,8 @@ class OwnRun:
 
     `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
     directory. `recovered_index` is the last log index that this run found on disk. `address` is
-    its peer address: the configured one until it votes. `founders_hash` is `hash_of_founders`, or
-    "" until it votes."""
+    its peer address: the configured one until it votes. `history_id` is that of its cluster, or ""
+    until it has one."""
 
     boot_id: int
     run_id: str = ""
@@ -98,4 +98,4 @@ class OwnRun:
     lineage: Lineage = NEVER_RESTORED
     recovered_index: int = 0
     address: str = ""
-    founders_hash: str = ""
+    history_id: str = ""

@@ -71,13 +71,15 @@ class JoinState:
     this field. `founders` are the members that founded the cluster. A founder chooses them once,
     and any other node copies them when it begins to vote; until then they are (). Without any of
     these fields, the data directory is an older one, and its node votes. `origin` and `epoch` are
-    empty unless the cluster was restored (`coord.replication.epoch`)."""
+    empty unless the cluster was restored (`coord.replication.epoch`). `history_id` is that of the
+    cluster that the node has joined. It is empty in a founder, whose `founders` imply it."""
 
     incarnation: int = 0
     standing: Standing = Standing.VOTES
     founders: Founders = ()
     origin: str = ""
     epoch: str = ""
+    history_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,12 +211,16 @@ def _vote_of(values: dict[str, Any]) -> Vote:
 
 
 def _values_of(join_state: JoinState) -> dict[str, Any]:
-    restored = {"origin": join_state.origin, "epoch": join_state.epoch}
+    texts = {
+        "origin": join_state.origin,
+        "epoch": join_state.epoch,
+        "history": join_state.history_id,
+    }
     return {
         "incarnation": join_state.incarnation,
         "standing": int(join_state.standing),
         "founders": [list(founder) for founder in join_state.founders],
-        **{name: text for name, text in restored.items() if text},
+        **{name: text for name, text in texts.items() if text},
     }
 
 
@@ -222,5 +228,5 @@ def _join_state_of(values: dict[str, Any]) -> JoinState:
     if "incarnation" not in values:
         return JoinState()
     founders = tuple((str(node_id), int(number)) for node_id, number in values["founders"])
-    restored = (str(values.get("origin", "")), str(values.get("epoch", "")))
-    return JoinState(int(values["incarnation"]), Standing(values["standing"]), founders, *restored)
+    texts = (str(values.get(name, "")) for name in ("origin", "epoch", "history"))
+    return JoinState(int(values["incarnation"]), Standing(values["standing"]), founders, *texts)

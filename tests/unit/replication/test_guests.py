@@ -126,9 +126,9 @@ def test_a_leader_that_lacks_an_address_does_not_write_that_into_the_log():
     ("caller", "callee", "is_reported"),
     [
         ({}, {}, True),
-        ({"founders_hash": "aa"}, {"founders_hash": "aa"}, True),
-        ({"founders_hash": "aa"}, {}, True),
-        ({"founders_hash": "aa"}, {"founders_hash": "bb"}, False),
+        ({"history_id": "aa"}, {"history_id": "aa"}, True),
+        ({"history_id": "aa"}, {}, True),
+        ({"history_id": "aa"}, {"history_id": "bb"}, False),
         ({"is_new": True}, {}, False),
         ({"lineage": RESTORED}, {}, False),
         ({"lineage": RESTORED}, {"is_new": True}, True),
@@ -165,9 +165,7 @@ async def test_with_tls_a_caller_needs_its_own_certificate_of_this_cluster(tmp_p
         assert bool(b.calls) is (certified == "a")
 
 
-@pytest.mark.parametrize(
-    "fields", [{"address": "no port"}, {"address": "a:1", "founders_hash": "?"}]
-)
+@pytest.mark.parametrize("fields", [{"address": "no port"}, {"address": "a:1", "history_id": "?"}])
 def test_a_malformed_address_or_hash_is_refused(fields):
     payload = encode_hello(Hello("c", "a", "b", 1, **fields))
     with pytest.raises(RefusedError, match="is invalid"):

@@ -11,8 +11,10 @@ from coord.replication.engine.log import EngineLog
 from coord.replication.errors import DivergenceError
 from coord.replication.membership import Electorate, membership
 from coord.replication.messages import Message
+from coord.replication.raft.membership.own_join import OwnJoin
 from coord.replication.raft.outbox import Outbox
 from coord.replication.raft.state_check import KEEP, REST, StateCheck, StateVerdict, judge
+from coord.storage.wal import JoinState
 from tests.support.replication import members_of
 
 INTERVAL_S = 10.0
@@ -83,7 +85,7 @@ class World:
             Electorate("n1", first),
             INTERVAL_S,
             self.freeze,
-            Outbox(self.send, 1, log),
+            Outbox(self.send, 1, log, OwnJoin(JoinState())),
             lambda: self.time,
         )
 

@@ -24,6 +24,7 @@ from coord.node.runtime.errors import CallError, Code, ServiceReason
 from coord.node.runtime.parts import Part
 from coord.pb import cluster_pb2 as pb
 from coord.replication.background import AWAITED, rest_s
+from coord.replication.epoch import are_other_histories
 from coord.replication.port import Member, NotLeaderError, ReplicaStatus, ReplicationError, Role
 from coord.security.channels import PortCertificates
 
@@ -36,6 +37,10 @@ _MAX_ELECTION_WAIT_MS = 60_000
 _OTHER_EPOCH = (
     "it is running, but a restore has separated it from this cluster; stop the nodes that have "
     "data from before the restore"
+)
+_OTHER_HISTORY = (
+    "it is running, but has the data of another cluster of the same name; stop the nodes whose "
+    "data is obsolete, move their data directories away and start them again"
 )
 _MAX_DIGEST_WAIT_MS = 60_000
 _DIGEST_RETRY_MS = 1_000  # after a digest that exceeded its memory limit for changed rows
@@ -118,6 +123,8 @@ class ClusterService(Part):
         answer = pb.NodeStatusResponse.FromString(raw)
         if _is_of_another_epoch(answer, own):
             return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_EPOCH))
+        if are_other_histories(own.history_id, answer.history_id):
+            return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_HISTORY))
         return answer
 
     async def node_status(self, call: Call) -> bytes:
@@ -199,6 +206,7 @@ class ClusterService(Part):
             restored_revision=restored_revision,
             restored_state_unix_ms=restored_wall_ms,
             epoch=status.epoch,
+            history_id=status.history_id,
             sessions=len(backend.state.sessions),
             member_addresses=[one.client_address for one in status.members],
         )

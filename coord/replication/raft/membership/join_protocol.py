@@ -12,6 +12,7 @@ from coord.replication.epoch import epoch_of, may_adopt
 from coord.replication.membership import Membership, decode_members, encode_members
 from coord.replication.messages import Message
 from coord.replication.port import Role
+from coord.replication.raft.membership.identity import history_of, keep_one_history
 from coord.replication.raft.membership.join_rules import (
     BeginToVote,
     Choose,
@@ -128,7 +129,8 @@ class JoinProtocol:
                 self._set(replace(own, founders=founders, epoch=epoch))
             case Follow(term):
                 self._engine.observe_term(term)
-                self._set(replace(own, standing=Standing.FOLLOWS))
+                history_id = keep_one_history(self._answers, self._known)
+                self._set(replace(own, standing=Standing.FOLLOWS, history_id=history_id))
             case BeginToVote():
                 self._begin_to_vote(own)
         return True
@@ -229,6 +231,7 @@ class JoinProtocol:
             founders,
             membership,
             message["admits"],
+            history_of(message, founders),
         )
         if self._own.votes:
             if facts.votes and peer_id in self._electorate.peers:

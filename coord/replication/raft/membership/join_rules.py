@@ -50,6 +50,7 @@ class Facts:
     founders: Founders
     membership: Membership
     admits: bool = False
+    history_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

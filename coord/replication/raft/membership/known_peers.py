@@ -16,6 +16,7 @@ This concerns connections only: none of these nodes counts for a majority becaus
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from coord.replication.membership import MAX_MEMBERS, Membership
@@ -39,13 +40,23 @@ class KnownPeers:
 
     def hear(self, peer_id: str, told: Membership) -> None:
         """Note the membership that a peer named."""
+        self._note(peer_id, told)
+        self.update()
+
+    def hear_only(self, told: Mapping[str, Membership]) -> None:
+        """Forget the memberships that peers have named, except for these, by peer."""
+        self._told, self._claimed = None, {}
+        for peer_id, membership in told.items():
+            self._note(peer_id, membership)
+        self.update()
+
+    def _note(self, peer_id: str, told: Membership) -> None:
         sender = told.find(peer_id) if told.index > 0 else None
         if sender is not None and sender.peer_address:
             self._claimed[peer_id] = sender.peer_address
         latest = self._context.electorate.membership.index
         if told.index > max(latest, -1 if self._told is None else self._told.index):
             self._told = told
-        self.update()
 
     def called(self, peer_id: str, address: str) -> None:
         """Take a node as a guest, unless this one has a leader.

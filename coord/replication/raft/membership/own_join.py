@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coord.replication.epoch import history_id_of
 from coord.storage.wal import JoinState, Standing
 
 
@@ -10,7 +11,7 @@ class OwnJoin:
 
     `stored`: the state in the vote file. `votes`: the node takes part in elections. `follows`:
     the node may take appends and snapshots, and acknowledge them. `waits_for`: the reason why the
-    node does not vote yet, for people."""
+    node does not vote yet, for people. `history_id`: see `identity`; "" until the node has one."""
 
     def __init__(self, stored: JoinState) -> None:
         self.waits_for = ""
@@ -21,3 +22,4 @@ class OwnJoin:
         self.stored = stored
         self.votes = stored.standing is Standing.VOTES
         self.follows = stored.standing is not Standing.SILENT
+        self.history_id = history_id_of(stored)
