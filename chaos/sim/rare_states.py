@@ -42,6 +42,7 @@ class RareState(StrEnum):
     MISSED_LEADER = "a voter's log does not name the node that it votes for"
     GUEST = "a node accepts a caller that it did not know"
     OTHER_MEMBERS = "a rebuilt node restarts with other voters in its `members`"
+    EARLIER_DIRECTORY = "a node with the directory of an earlier cluster is refused"
     GROWN = "a cluster grows from one voter to three"
     FOUNDERS_REPLACED = "every founder has been removed"
     DISK_LOST_IN_CHANGE = "a voter loses its disk during a membership change"

@@ -103,15 +103,16 @@ class World:
         self.nodes: dict[str, SimNode] = {
             node_id: self._make_node(node_id) for node_id in plan.all_ids
         }
+        self.hosts = dict(self.nodes)  # what runs at each node's address
         self.network = SimNetwork(
             self.clock,
             Random(f"network/{plan.seed}"),
             plan.all_ids,
-            lambda a, b, message: self.nodes[b].deliver(a, message),
-            lambda a, b: self.nodes[a].connected(b),
-            lambda a, b: self.nodes[a].disconnected(b),
-            lambda node_id: self.nodes[node_id].alive,
-            lambda a, b: self.nodes[a].knows(b),
+            lambda a, b, message: self.hosts[b].deliver(a, message),
+            lambda a, b: self.hosts[a].connected(b),
+            lambda a, b: self.hosts[a].disconnected(b),
+            lambda node_id: self.hosts[node_id].alive,
+            self._talks_to,
             self._call,
             distance=plan.distance,
             late=plan.late,
@@ -314,9 +315,12 @@ class World:
         node.kill(power_loss=power_loss)
         self.network.node_down(node.node_id)
 
+    def _talks_to(self, node_id: str, peer_id: str) -> bool:
+        return self.hosts[node_id].knows(peer_id)
+
     def _call(self, source: str, target: str) -> None:
-        self.nodes[source].call(self.nodes[target])
-        self.rare.note(RareState.GUEST, self.nodes[target].knows(source))
+        self.hosts[source].call(self.hosts[target])
+        self.rare.note(RareState.GUEST, self.hosts[target].knows(source))
 
     def _reached(self, moment: Moment, node: SimNode) -> None:
         self.faults.reached(moment, node)

@@ -66,6 +66,12 @@ SCENARIOS = {
         (_do("stop", FOLLOWER), _do("replace"), _do("serve", LEADER)),
         RareState.MISSED_LEADER,
     ),
+    "mixed-histories": Scenario(
+        "has the directory of an earlier cluster",
+        3,
+        (_do("add_node"), _do("earlier_disk", SUBJECT), _do("pause", at_s=0.5)),
+        RareState.EARLIER_DIRECTORY,
+    ),
     "learner-ahead": Scenario(
         "acknowledged no write",
         3,

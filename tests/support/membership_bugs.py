@@ -16,6 +16,8 @@ import pytest
 
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Membership
+from coord.replication.peers import handshake
+from coord.replication.raft import replica
 from coord.replication.raft.membership import join_rules
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.join_rules import Decision, Facts, Follow
@@ -58,6 +60,11 @@ def empty_node_ignores_calls(patch: pytest.MonkeyPatch) -> None:
     _refuse_guests(patch, with_data=False)
 
 
+def members_of_any_history_connect(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(handshake, "are_other_histories", lambda *_: False)
+    patch.setattr(replica, "check_history", lambda *_: None)
+
+
 def learner_overtakes_the_voters(patch: pytest.MonkeyPatch) -> None:
     may_send_to = LeaderAccount.may_send_to
 
@@ -91,6 +98,7 @@ def commit_stops_at_an_earlier_term(patch: pytest.MonkeyPatch) -> None:
 BUGS: dict[str, Plant] = {
     "lost-write": answers_of_the_newest_list_admit,
     "unknown-member": voter_refuses_unknown_members,
+    "mixed-histories": members_of_any_history_connect,
     "learner-ahead": learner_overtakes_the_voters,
     "second-history": empty_node_ignores_calls,
     "wrong-quorum": rebuilt_node_counts_by_its_configuration,

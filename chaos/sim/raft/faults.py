@@ -101,6 +101,12 @@ class RaftFaults(FaultInjector):
                 stage.kept_down.add(node.node_id)
                 stage.kill(node, power_loss=False)
 
+    def _earlier_disk(self, fault: Fault) -> None:
+        """Run a node with the directory of an earlier cluster, if the cluster can spare it."""
+        self._stop(fault)
+        if fault.nodes[0] in self._stage.kept_down:
+            self._stage.start_stranger(fault.nodes[0])
+
     def _new_disk(self, fault: Fault) -> None:
         """Replace a member's disk if the others are enough to continue, and rarely if not."""
         stage, node = self._stage, self._stage.replicas[fault.nodes[0]]

@@ -85,6 +85,7 @@ def raft_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPlan
     writer = _Writer(Random(f"raft/{seed}/{nodes}"))
     for _ in range(_EPISODES):
         writer.episode()
+    writer.earlier_directory()
     return replace(empty_plan(seed, nodes=nodes, level=level), faults=tuple(writer.faults))
 
 
@@ -110,6 +111,18 @@ class _Writer:
             self._add("serve", *self._rng.choices(roles, k=self._rng.choice((1, 1, 2))))
         if self._draws(0.8):
             self._add("serve")
+
+    def earlier_directory(self) -> None:
+        """Sometimes, start a member with the directory of an earlier cluster of the same name."""
+        if self._draws(0.6):
+            return
+        self._add("serve")
+        self._add(self._rng.choice(("add_node", "add_node", "pick")), ANY)
+        self._add("earlier_disk", SUBJECT)
+        if self._draws(0.5):  # an empty node talks to both clusters
+            self._add("new_disk", FOLLOWER)
+        self._add("write", at_s=0.1)
+        self._upset()
 
     def _maintain(self) -> None:
         """Do what an operator does to a healthy cluster, which one node may miss."""

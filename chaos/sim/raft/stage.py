@@ -27,5 +27,8 @@ class RaftStage(Stage, Protocol):
     def replace_disk(self, node: RaftNode) -> None:
         """Give a new disk to a node that is down."""
 
+    def start_stranger(self, node_id: str) -> None:
+        """Run a node of an earlier cluster in place of one that is down, until that starts."""
+
     def serve(self, victims: list[str]) -> None:
         """Heal the cluster but for as many of these nodes as it can spare, and require progress."""

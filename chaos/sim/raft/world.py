@@ -3,6 +3,7 @@
 Its faults happen in order, and its only client is `chaos.sim.probes`. Besides the invariants of
 every run and the ledger, it checks:
 
+- A node with the directory of an earlier cluster takes no part (`chaos.sim.raft.stranger`).
 - A majority serves while the rest stays down, and every member that runs catches up and votes.
 - An empty node founds no second history while the cluster calls it.
 
@@ -15,15 +16,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from chaos.sim.invariants import Violation
 from chaos.sim.nodes.base import SimNode, member_of
+from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import Fault, Moment, SimPlan
 from chaos.sim.probes import Probes
 from chaos.sim.raft.faults import RaftFaults
 from chaos.sim.raft.ledger import Ledger
 from chaos.sim.raft.node import RaftNode
+from chaos.sim.raft.stranger import make_stranger
 from chaos.sim.rare_states import RareState
 from chaos.sim.world import PROGRESS_S, World
 
@@ -172,8 +175,31 @@ class RaftWorld(World):
 
     def start(self, node: SimNode) -> None:
         if not node.alive and node.node_id not in self.kept_down:
+            self._vacate(node.node_id)
             self._callers[node.node_id] = self._reaching(node.node_id)
             super().start(node)
+
+    def start_stranger(self, node_id: str) -> None:
+        self._vacate(node_id)
+        self.note(f"{node_id} starts with the directory of an earlier cluster")
+        stranger = self.hosts[node_id] = make_stranger(self, node_id)
+        stranger.start()
+        self.network.node_up(node_id)
+
+    def _vacate(self, node_id: str) -> None:
+        """Stop the stranger at a node's address, if there is one."""
+        if (stranger := self.hosts[node_id]) is not self.nodes[node_id]:
+            stranger.kill(power_loss=False)
+            self.network.node_down(node_id)
+            self.hosts[node_id] = self.nodes[node_id]
+
+    def _talks_to(self, node_id: str, peer_id: str) -> bool:
+        if not super()._talks_to(node_id, peer_id):
+            return False
+        node, peer = (cast("HardenedNode", self.hosts[one]) for one in (node_id, peer_id))
+        is_refused = peer.refuses(node)
+        self.rare.note(RareState.EARLIER_DIRECTORY, is_refused)
+        return not is_refused
 
     def replace_disk(self, node: RaftNode) -> None:
         self.note(f"{node.node_id} loses its disk")
