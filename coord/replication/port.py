@@ -285,6 +285,7 @@ class ReplicaStatus:
     alarms: tuple[str, ...] = ()  # for operators: SNAPSHOT_FAILED, ...
     connected: tuple[str, ...] = ()  # peers that this node can send messages to
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
+    of_other_history: tuple[str, ...] = ()  # peers that were refused for their history ID
     blocked: tuple[str, ...] = ()  # connected peers whose client port this node cannot reach
     epoch: str = ""  # see `coord.replication.epoch`
     history_id: str = ""  # see `coord.replication.raft.membership.identity`

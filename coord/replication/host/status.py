@@ -49,6 +49,7 @@ def status_of(
         checked_index=replica.state_check.checked_index,
         connected=tuple(replica.context.connected),
         one_way=transport.one_way if transport is not None else (),
+        of_other_history=transport.of_other_history if transport is not None else (),
         blocked=tuple(replica.vitals.blocked_peers()),
         alarms=alarms_of(replica),
         epoch=replica.own_join.stored.epoch,

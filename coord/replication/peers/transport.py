@@ -83,6 +83,7 @@ class _Peer:
     incoming: Incoming | None = None
     redial: asyncio.Event = field(default_factory=asyncio.Event)
     one_way_since: float | None = None  # when only one of the two directions began to work
+    is_of_other_history: bool = False  # by its last handshake
 
 
 class PeerTransport:
@@ -159,6 +160,11 @@ class PeerTransport:
             for peer in self._peers.values()
             if peer.incoming is not None and peer.outgoing is None
         )
+
+    @property
+    def of_other_history(self) -> tuple[str, ...]:
+        """The peers whose last handshake named another history."""
+        return tuple(peer.peer_id for peer in self._peers.values() if peer.is_of_other_history)
 
     def callers(self) -> list[str]:
         """Return the peers whose connections to this node are open."""
@@ -386,9 +392,12 @@ class PeerTransport:
 
     def _outgoing_opened(self, peer: _Peer, outgoing: OutgoingConnection) -> None:
         """Use an accepted connection. Raises RefusedError if the peer's feature level is too
-        low."""
+        low, or if it is of another history: a node of 0.9.0 does not check that itself."""
         if not outgoing.is_open:
             return
+        if peer.is_of_other_history:
+            detail = f"{peer.peer_id!r} has the data of another cluster of the same name"
+            raise RefusedError(Refusal.OTHER_HISTORY, detail, by_us=True)
         self._check_level(peer.peer_id, outgoing.level)
         peer.outgoing = outgoing
         self._log.connected(peer.peer_id, peer.address)
@@ -457,7 +466,10 @@ class PeerTransport:
         except RefusedError as error:
             is_peer = peer is not None and hello.cluster_id == self._cluster_id
             self._log.refused(hello, incoming.remote, error, is_peer=is_peer)
+            if peer is not None and error.refusal == Refusal.OTHER_HISTORY:
+                _note_other_history(peer, hello)
             raise
+        peer.is_of_other_history = False
         self._log.welcomed(hello.node_id)
         return Welcome(self._levels.own)
 
@@ -607,6 +619,14 @@ class PeerTransport:
             self._log.callback_failed(name, args[0], error)
             return False
         return True
+
+
+def _note_other_history(peer: _Peer, hello: Hello) -> None:
+    """Stop sending to a peer, unless the refused caller is only a namesake of it."""
+    if peer.incoming is None and hello.address == peer.address:
+        peer.is_of_other_history = True
+        if peer.outgoing is not None:
+            peer.outgoing.abort("the peer belongs to another cluster of the same name")
 
 
 def _check_namesake(peer: _Peer, hello: Hello) -> None:

@@ -16,6 +16,7 @@ from coord.replication.port import Role
 from coord.replication.raft.membership.identity import DRAWN_ID_LEVEL
 from coord.replication.storage.writes import StoreJoinState
 from coord.storage.wal import JoinState, Standing, Vote, VoteFile
+from tests.support.ports import free_port
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 from tests.support.transports import Node, linked
@@ -182,6 +183,23 @@ async def test_the_members_in_a_refusal_must_be_of_the_same_history(caller, call
         a.run, b.run = replace(a.run, history_id=caller), replace(b.run, history_id=callee)
         assert (await refusal_of(a, b)).startswith("UNKNOWN_NODE")
         assert bool(a.refusals) is is_believed
+
+
+@pytest.mark.parametrize("is_namesake", [False, True])
+async def test_nothing_is_sent_to_a_peer_that_does_not_check_histories(is_namesake):
+    async with Node("a") as a, Node("b") as b:
+        a.run = replace(a.run, history_id=OURS)
+        b.transport.set_peers({"a": f"127.0.0.1:{free_port()}"})  # it accepts a, and never calls
+        a.transport.set_peers({"b": b.address})
+        await eventually(lambda: a.transport.connected("b"))
+        async with Node("b") as caller:
+            address = caller.address if is_namesake else b.address
+            caller.run = replace(caller.run, history_id=THEIRS, address=address)
+            await refusal_of(caller, a)
+        assert a.transport.connected("b") is is_namesake
+        assert a.transport.of_other_history == (() if is_namesake else ("b",))
+        await linked(a, b)
+        assert a.transport.of_other_history == ()
 
 
 @pytest.mark.parametrize("joined", [OURS, THEIRS])

@@ -123,7 +123,9 @@ class ClusterService(Part):
         answer = pb.NodeStatusResponse.FromString(raw)
         if _is_of_another_epoch(answer, own):
             return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_EPOCH))
-        if are_other_histories(own.history_id, answer.history_id):
+        # A node of 0.9.0 names its history only in its handshake.
+        refused = () if answer.history_id else self._backend.replicator.status().of_other_history
+        if member.node_id in refused or are_other_histories(own.history_id, answer.history_id):
             return pb.NodeStatusResponse(member=_unreachable(member, _OTHER_HISTORY))
         return answer
 
