@@ -13,7 +13,7 @@ import structlog
 
 from coord.common.ratelimit import LogLimiter
 from coord.core.auth.queries import guarded, is_certificate_revoked
-from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
+from coord.core.base.levels import DRAWN_ID_LEVEL, HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
 from coord.node.backup_schedule import BackupSchedule
@@ -485,5 +485,6 @@ def _replication_config(config: ServerConfig) -> ReplicationConfig:
             state_check_s=config.state_check_interval_ms / 1000,
             highest_level=HIGHEST_LEVEL,
             lowest_level=LOWEST_LEVEL,
+            drawn_id_level=DRAWN_ID_LEVEL,
         ),
     )

@@ -44,6 +44,7 @@ class ReplicaSettings:
     state_check_s: float = 10.0  # between comparisons of the members' states; 0: no comparisons
     highest_level: int = 0  # the highest feature level that this build supports
     lowest_level: int = 0  # peers whose builds support less are refused
+    drawn_id_level: int | None = None  # from this level on, a leader may draw a history ID
 
 
 @dataclass(frozen=True, slots=True)

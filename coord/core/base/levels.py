@@ -341,4 +341,6 @@ CAUSES_LEVEL: Final = 14
 PURGED_BUDGETS_LEVEL: Final = 14
 """The cluster deletes what a purged workflow has spent of its budget."""
 
-# Level 15 has no rules yet.
+# Level 15
+DRAWN_ID_LEVEL: Final = 15
+"""A cluster whose nodes have no record of its founders draws a history ID."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
+from coord.core.base.levels import DRAWN_ID_LEVEL, HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.sessions.commands import CloseSession
 from coord.core.sessions.state import Session
 from coord.embedded.directory import DATA, api_socket
@@ -56,6 +56,7 @@ _REPLICATION: Final = ReplicationConfig(
         state_check_s=0,
         highest_level=HIGHEST_LEVEL,
         lowest_level=LOWEST_LEVEL,
+        drawn_id_level=DRAWN_ID_LEVEL,
     ),
 )
 

@@ -9,11 +9,12 @@ import pytest
 import structlog
 
 from chaos.sim.disk import SimDisk
+from coord.core.base.levels import DRAWN_ID_LEVEL
 from coord.replication.epoch import hash_of_founders
 from coord.replication.membership import encode_members
 from coord.replication.messages import InvalidMessageError, OtherHistoryError
 from coord.replication.port import Role
-from coord.replication.raft.membership.identity import DRAWN_ID_LEVEL
+from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import StoreJoinState
 from coord.storage.wal import JoinState, Standing, Vote, VoteFile
 from tests.support.ports import free_port
@@ -49,7 +50,8 @@ def append(world: ReplicaWorld, peer: str, term: int, **fields: Any) -> None:
 
 
 def leader_without_id(level: int = DRAWN_ID_LEVEL) -> ReplicaWorld:
-    world = ReplicaWorld(join_state=WITHOUT_ID)
+    settings = ReplicaSettings(drawn_id_level=DRAWN_ID_LEVEL)
+    world = ReplicaWorld(join_state=WITHOUT_ID, settings=settings)
     world.replica.context.levels.require(level)
     world.tick(5.0)
     world.deliver("n2", "pre_vote_reply", 0, wanted=1, granted=True)

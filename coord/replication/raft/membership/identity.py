@@ -28,7 +28,6 @@ from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.storage.wal import Founders
 
-DRAWN_ID_LEVEL: Final = 15  # a rollback to a build of a lower level would erase a drawn ID
 _ASK_AGAIN_S: Final = 0.5
 
 
@@ -74,7 +73,8 @@ class MissingHistoryId:
         """As leader, ask the members for their ID, and draw one if none of them has any."""
         context = self._context
         engine, electorate = context.engine, context.electorate
-        if context.role is not Role.LEADER or context.levels.in_force < DRAWN_ID_LEVEL:
+        level = context.settings.drawn_id_level  # below it, a rollback would erase the ID
+        if context.role is not Role.LEADER or level is None or context.levels.in_force < level:
             return
         unknown = [peer for peer in electorate.peers if self._lacks_in.get(peer) != engine.term]
         if not unknown and electorate.membership.index <= engine.commit_index:
