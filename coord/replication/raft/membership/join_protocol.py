@@ -57,6 +57,7 @@ class JoinProtocol:
         self._asked_at = -ASK_AGAIN_S
         self._founds_at = self._now() + context.settings.bootstrap_wait_s
         self._told = (0, 0)  # term and commit index of the leader's appends
+        self._goal: int | None = None  # the commit index to catch up with, once it is fixed
         self._applicants: dict[str, tuple[int, float]] = {}  # nonce, and time of arrival
         self.handlers: dict[str, Callable[[str, Message], None]] = {
             "introduce": self._on_introduce,
@@ -93,10 +94,17 @@ class JoinProtocol:
         self._outbox.transmit(peer_id, self._outbox.make("introduce", nonce=nonce))
 
     def heard_append(self, term: int, commit_index: int) -> None:
-        """Note the commit index that the current leader sent."""
+        """Note the commit index that the current leader sent.
+
+        The first one after that leader's answer to this run is the goal of catching up. A goal that
+        moved with each commit would stay ahead of a slow disk for as long as clients write."""
         if not self._own.votes:
             told_term, told = self._told
             self._told = (term, max(told, commit_index) if term == told_term else commit_index)
+            if term != told_term:
+                self._goal = None
+            if self._goal is None and self._engine.leader_id in self._answers:
+                self._goal = self._told[1]
             self.advance()
 
     def heard_epoch(self, epoch: str) -> None:
@@ -139,7 +147,9 @@ class JoinProtocol:
         leader = self._answers.get(engine.leader_id or "")
         if leader is None or not leader.votes or term != engine.term:
             return False
-        if not has_caught_up(told, log.term_at(told), term, log.synced_index):
+        goal = told if self._goal is None else self._goal
+        reached = min(told, log.synced_index)
+        if not has_caught_up(goal, log.term_at(reached), term, reached):
             return False
         records = (one.founders for one in (leader, *self._answers.values()) if one.votes)
         self._begin_to_vote(replace(self._own.stored, founders=next(filter(None, records), ())))

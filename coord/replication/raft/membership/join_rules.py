@@ -21,9 +21,9 @@ that entry, so it can no longer win a later term. The node adopts the leader's t
 None of this depends on who the node believes the members to be. A new learner takes the same path.
 
 Catching up. The node may vote once its log durably holds everything up to a commit index that a
-leader sent after the admission, if the entry there is of that leader's own term. The log then holds
+leader sent after the admission, and a committed entry of that leader's own term. The log then holds
 everything that was committed with the lost acknowledgements (Raft section 5.4.3), and the node
-refuses every candidate of that term or an earlier one.
+refuses every candidate of that term or an earlier one. It need not hold later commits.
 """
 
 from __future__ import annotations
@@ -127,13 +127,13 @@ def decide(
     return _found(self_id, own, virgin, known, answers)
 
 
-def has_caught_up(told_commit: int, told_term: int | None, term: int, durable: int) -> bool:
+def has_caught_up(goal: int, durable_term: int | None, term: int, durable: int) -> bool:
     """Return whether the log holds everything that was committed.
 
-    `told_commit` is the leader's commit index, `told_term` the term of that entry in this log, and
-    `term` the leader's term. `durable` is the last index of this log that is on disk. If the entry
-    is of the leader's own term, all entries before it match as well."""
-    return told_term == term and durable >= told_commit
+    `goal` is a commit index that the leader of `term` sent. `durable` is the last index of this log
+    that is committed and on disk, and `durable_term` the term of that entry. If the entry is of the
+    leader's own term, all entries before it match as well."""
+    return durable_term == term and durable >= goal
 
 
 def _differ_beyond_reason(answers: Mapping[str, Facts]) -> str:

@@ -1,0 +1,51 @@
+"""Rebuilds and changes of members finish, also on slow disks and after lost messages."""
+
+from __future__ import annotations
+
+from coord.replication.port import Role
+from tests.support.raft_node import RaftNode
+from tests.support.raft_scenario import RaftScenario
+
+
+def started(nodes: int) -> RaftScenario:
+    scenario = RaftScenario()
+    scenario.run(f"cluster nodes={nodes} leader=n1")
+    return scenario
+
+
+def has_joined(scenario: RaftScenario, node_id: str) -> bool:
+    return scenario.cluster.nodes[node_id].up().own_join.votes
+
+
+def admit(scenario: RaftScenario, node_id: str) -> None:
+    """Run until the leader n1 has admitted the empty node, which has no entries yet."""
+    others = " ".join(one for one in scenario.cluster.nodes if one != node_id)
+    for _ in range(10):
+        scenario.run(f"tick {node_id} 100ms ; deliver {node_id} n1 ; stabilize {others}")
+        scenario.run(f"deliver n1 {node_id} ; sync {node_id}")
+        if scenario.cluster.nodes[node_id].up().own_join.follows:
+            return
+    raise AssertionError(scenario.run("status"))
+
+
+def sync_up_to(node: RaftNode, sequence: int) -> None:
+    """Finish a sync that began after the write with this number."""
+    later = []
+    while node._queue and node._queue[-1][0] > sequence:
+        later.append(node._queue.pop())
+    node.sync()
+    node._queue.extendleft(later)
+
+
+def test_a_rebuilt_node_votes_although_its_disk_never_has_the_latest_commit() -> None:
+    scenario = started(3)
+    scenario.run("stop n3 ; wipe n3 ; start n3")
+    admit(scenario, "n3")
+    leader, slow = scenario.cluster.nodes["n1"].up(), scenario.cluster.nodes["n3"]
+    for _ in range(10):
+        written = slow.up().log.write_sequence
+        scenario.run("propose n1 x ; stabilize n1 n2 ; tick 100ms ; stabilize n1 n2")
+        scenario.run("deliver n1 n3 ; deliver n3 n1 ; deliver n1 n3")
+        sync_up_to(slow, written)
+        assert slow.up().log.synced_index < leader.engine.commit_index
+    assert slow.up().role is Role.FOLLOWER
