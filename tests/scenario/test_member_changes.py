@@ -49,3 +49,51 @@ def test_a_rebuilt_node_votes_although_its_disk_never_has_the_latest_commit() ->
         sync_up_to(slow, written)
         assert slow.up().log.synced_index < leader.engine.commit_index
     assert slow.up().role is Role.FOLLOWER
+
+
+def with_a_learner_that_is_storing_that_it_votes() -> RaftScenario:
+    scenario = started(1)
+    scenario.run("add-member n1 n2 ; stabilize ; add-node n2 members=n1,n2")
+    admit(scenario, "n2")
+    for _ in range(10):
+        scenario.run("tick 100ms ; deliver n1 n2 ; deliver n2 n1 ; deliver n1 n2 ; sync n2")
+        if has_joined(scenario, "n2"):
+            break
+    assert has_joined(scenario, "n2")
+    assert scenario.cluster.nodes["n2"].is_dirty
+    return scenario
+
+
+def voters(scenario: RaftScenario) -> tuple[str, ...]:
+    return scenario.cluster.nodes["n1"].up().electorate.membership.voters
+
+
+def test_a_learner_is_promoted_only_once_it_has_stored_that_it_votes() -> None:
+    scenario = with_a_learner_that_is_storing_that_it_votes()
+    for _ in range(30):
+        scenario.run("tick 100ms ; deliver n1 n2 ; deliver n2 n1 ; promote n1 n2")
+    assert voters(scenario) == ("n1",)
+    scenario.run("stabilize ; promote n1 n2")
+    assert voters(scenario) == ("n1", "n2")
+
+
+def test_a_learner_is_asked_again_if_its_report_that_it_votes_is_lost() -> None:
+    scenario = with_a_learner_that_is_storing_that_it_votes()
+    scenario.run("deliver n2 n1 ; sync n2 ; drop n2 n1 ; run 300ms ; promote n1 n2")
+    assert voters(scenario) == ("n1",)
+    scenario.run("run 1500ms ; promote n1 n2")
+    assert voters(scenario) == ("n1", "n2")
+
+
+def test_a_promotion_does_not_rely_on_a_reply_from_before_the_learner_lost_its_disk() -> None:
+    scenario = with_a_learner_that_is_storing_that_it_votes()
+    scenario.run("run 200ms ; stop n2 ; wipe n2 ; start n2 ; promote n1 n2")
+    assert voters(scenario) == ("n1",)
+    scenario.run("run 1000ms ; promote n1 n2")
+    assert voters(scenario) == ("n1", "n2")
+
+
+def test_a_removal_does_not_rely_on_a_reply_from_before_a_voter_lost_its_disk() -> None:
+    scenario = started(3)
+    scenario.run("stop n3 ; wipe n3 ; start n3 ; remove-member n1 n2")
+    assert voters(scenario) == ("n1", "n2", "n3")

@@ -128,8 +128,8 @@ class Leading:
     def _able_to_lead(self) -> set[str]:
         context, progress = self._context, self._account.while_leading()
         full = progress.full if progress is not None else set()
-        applicants, behind = self._joining.applicants(context.now()), context.levels.behind()
-        return context.connected.difference(applicants, full, behind)
+        joining, behind = self._joining.joining_peers(), context.levels.behind()
+        return context.connected.difference(joining, full, behind)
 
     def flush(self) -> None:
         """Send the proposed entries, and begin a round for the waiting reads."""

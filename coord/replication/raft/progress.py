@@ -34,6 +34,8 @@ class LeaderProgress:
     boots: dict[str, int] = field(default_factory=dict)  # the latest run heard of each peer
     flows: dict[str, PeerFlow] = field(default_factory=lambda: defaultdict(PeerFlow))
     heard_at: dict[str, float] = field(default_factory=dict)
+    # The value of `heard_at` when the last connection to a peer ended.
+    heard_before_loss: dict[str, float | None] = field(default_factory=dict)
     full: set[str] = field(default_factory=set)  # peers that reported a full disk
     conditions: dict[str, int] = field(default_factory=dict)  # as last reported
     sent_at: dict[str, float] = field(default_factory=dict)
@@ -49,6 +51,7 @@ class LeaderProgress:
     def disconnected(self, peer_id: str) -> None:
         """Forget what was in flight to the peer. Snapshot transfers go on when it is back."""
         self.flows[peer_id].lost()
+        self.heard_before_loss[peer_id] = self.heard_at.get(peer_id)
         self.snapshots.pop(peer_id, None)
 
 

@@ -139,6 +139,12 @@ def connect(world: ReplicaWorld, peer: str) -> None:
     world.replica.tick()
 
 
+def report_voting(world: ReplicaWorld, peer: str) -> None:
+    facts = {"incarnation": 1, "virgin": False, "votes": True, "founders": [], "admits": False}
+    members = {"members_index": 3, "members": encode_members(WITH_N4)}
+    world.deliver(peer, "introduction", 1, nonce=0, **facts, **members)
+
+
 def test_a_promoted_node_is_counted_at_once() -> None:
     world = leading()
     world.replica.change_members(AddLearner(N4))
@@ -166,6 +172,7 @@ def test_a_learner_that_is_behind_away_or_still_joining_is_not_promoted() -> Non
     world.deliver("n4", "introduce", 0, nonce=1)
     acknowledge(world, "n4", 4)
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND  # asks to be let in
+    report_voting(world, "n4")
     world.time += 2
     acknowledge(world, "n2", 4)
     acknowledge(world, "n4", 4)
@@ -203,7 +210,18 @@ def test_a_learner_that_falls_silent_does_not_count_as_joined(silent_s: float) -
     commit(world, "n2", "n3")
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
     commit(world, "n4")  # it answers, and asks no more
+    assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
+    report_voting(world, "n4")
     world.replica.change_members(Promote("n4"))
+
+
+def test_a_removal_waits_for_a_voter_that_has_stored_nothing_of_this_leader() -> None:
+    """It may have stopped asking to join before it met this leader, and not have stored that."""
+    world = leading()
+    world.deliver("n3", "seen", 1, append=0, read=0)
+    assert refused(world, Remove("n2")) is MembershipRefusal.LEADER_NOT_READY
+    commit(world, "n3")
+    world.replica.change_members(Remove("n2"))
 
 
 def test_a_removal_does_not_rely_on_a_voter_that_is_rejoining() -> None:

@@ -1,11 +1,10 @@
 """The protocol by which a replica joins its cluster. It queries the other members, answers their
 queries, and acts on the decisions of `join_rules`. A replica that votes asks only if it
-lacks the founders or an address."""
+lacks the founders or an address, or if a joining peer has fallen silent."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from coord.replication.epoch import epoch_of, may_adopt
@@ -26,7 +25,7 @@ from coord.replication.raft.replica_context import ReplicaContext
 from coord.storage.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
-FORGET_APPLICANT_S = 1.0
+ASK_SILENT_APPLICANT_S = 1.0
 # The run numbers to skip, because a peer that is down may have seen later runs of a lost directory.
 UNSEEN_RUNS = 2**16
 NOT_JOINING = 0  # the nonce of a node that votes
@@ -58,20 +57,24 @@ class JoinProtocol:
         self._founds_at = self._now() + context.settings.bootstrap_wait_s
         self._told = (0, 0)  # term and commit index of the leader's appends
         self._goal: int | None = None  # the commit index to catch up with, once it is fixed
-        self._applicants: dict[str, tuple[int, float]] = {}  # nonce, and time of arrival
+        self._applicants: dict[str, int] = {}  # the peers to notify, and their nonces
+        self._unconfirmed: dict[str, float] = {}  # see `joining_peers`; time of the last question
         self.handlers: dict[str, Callable[[str, Message], None]] = {
             "introduce": self._on_introduce,
             "introduction": self._on_introduction,
             "behind": self._on_behind,
         }
 
-    def applicants(self, at: float) -> set[str]:
-        """Return the peers that said that they do not vote, shortly before this time or since."""
-        since = at - FORGET_APPLICANT_S
-        return {peer for peer, (_, asked_at) in self._applicants.items() if asked_at >= since}
+    def joining_peers(self) -> Collection[str]:
+        """Return the peers that have asked to join, and have not reported since that they vote.
+
+        A peer stops asking when it decides to vote, but reports that only once it is durable."""
+        return self._unconfirmed
 
     def tick(self) -> None:
         """Ask again if it is time to, and do what has become possible."""
+        if self._unconfirmed and self._own.votes:
+            self._ask_silent_applicants()
         if self._own.votes and not self._unanswered:
             return
         now, connected = self._now(), self._context.connected
@@ -81,6 +84,16 @@ class JoinProtocol:
             for peer_id in sorted(self._unanswered if self._own.votes else connected):
                 self._ask(peer_id)
         self.advance()
+
+    def _ask_silent_applicants(self) -> None:
+        """Ask the joining peers that no longer ask, because their report may have been lost."""
+        now = self._now()
+        for peer_id, asked_at in sorted(self._unconfirmed.items()):
+            if peer_id not in self._known.addresses:
+                del self._unconfirmed[peer_id]
+            elif now - asked_at >= ASK_SILENT_APPLICANT_S and peer_id in self._context.connected:
+                self._unconfirmed[peer_id] = now
+                self._ask(peer_id)
 
     def connected(self, peer_id: str) -> None:
         """Ask a peer, unless this node votes and knows the founders and the members' addresses."""
@@ -168,7 +181,7 @@ class JoinProtocol:
         self._answers.clear()
         # All peers have to learn that this node votes, even those that never asked.
         for peer_id in self._electorate.peers:
-            self._applicants.setdefault(peer_id, (NOT_JOINING, -math.inf))
+            self._applicants.setdefault(peer_id, NOT_JOINING)
         self._set(replace(join_state, standing=Standing.VOTES))
         self._election.may_stand(self._now())
 
@@ -176,7 +189,7 @@ class JoinProtocol:
         """Store the join state, and notify the peers that asked once it is durable."""
         self._own.note(join_state)
         self._log.store_join_state(join_state)
-        for peer_id, (nonce, _) in sorted(self._applicants.items()):
+        for peer_id, nonce in sorted(self._applicants.items()):
             self._answer(peer_id, nonce)
 
     def _is_virgin(self) -> bool:
@@ -214,7 +227,8 @@ class JoinProtocol:
             return
         if self._engine.role is Role.LEADER:
             self._account.note_run(self._account.current(), peer_id, message["boot"])
-        self._applicants[peer_id] = (nonce, self._now())
+        self._applicants[peer_id] = nonce
+        self._unconfirmed[peer_id] = self._now()
         self._answer(peer_id, nonce, admits=self.admits(peer_id, nonce))
 
     def _on_behind(self, peer_id: str, message: Message) -> None:
@@ -229,6 +243,7 @@ class JoinProtocol:
         self._unanswered.discard(peer_id)
         if message["votes"]:
             self._applicants.pop(peer_id, None)
+            self._unconfirmed.pop(peer_id, None)
         membership = Membership(message["members_index"], decode_members(message["members"]))
         founders = tuple((node_id, number) for node_id, number in message["founders"])
         facts = Facts(

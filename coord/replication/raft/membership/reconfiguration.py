@@ -204,6 +204,12 @@ class Reconfiguration:
                     f"this leader is new and has not heard from {', '.join(awaited)} yet; "
                     "try again",
                 )
+            if awaited := list(filter(self._seems_ready, missing)):
+                refuse(
+                    MembershipRefusal.LEADER_NOT_READY,
+                    f"this leader is waiting for an acknowledgement from {', '.join(awaited)}; "
+                    "try again",
+                )
             refuse(
                 MembershipRefusal.QUORUM_AT_RISK,
                 f"this change would need a quorum of {len(after.voters) // 2 + 1} among "
@@ -212,13 +218,24 @@ class Reconfiguration:
             )
 
     def _could_vote(self, peer_id: str) -> bool:
-        """Return whether the peer has answered lately, and no longer asked to join then.
+        """Return whether the peer is up, and has stored that it votes.
 
-        Silence proves nothing. A node needs a leader to finish joining, so a majority that relies
-        on such a node cannot replace this leader."""
+        A node needs a leader to finish joining, so a majority that relies on such a node cannot
+        replace this leader. A node that is joining begins each connection with a question, so a
+        reply counts only if it came after the last connection ended. A node that has decided to
+        vote asks no more, but stores that decision before it acknowledges further entries."""
+        progress = self._context.account.current()
+        return (
+            self._seems_ready(peer_id)
+            and progress.heard_at[peer_id] != progress.heard_before_loss.get(peer_id)
+            and self._engine.match_index(peer_id) > 0
+        )
+
+    def _seems_ready(self, peer_id: str) -> bool:
+        """Return whether the peer has answered lately, and is not known to be joining."""
         context = self._context
         heard_at = context.account.current().heard_at.get(peer_id)
         if heard_at is None or peer_id not in context.connected:
             return False
         lately = context.now() - heard_at <= context.settings.election.max_s
-        return lately and peer_id not in self._joining.applicants(heard_at)
+        return lately and peer_id not in self._joining.joining_peers()

@@ -188,17 +188,17 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _MEMBERSHIP,
     ),
     mutant(
-        "promotion-of-a-learner-that-has-stored-nothing",
+        "change-relies-on-a-node-that-has-stored-nothing",
         "coord/replication/raft/membership/reconfiguration.py",
-        "or behind or not match:",
-        "or behind:",
+        "and self._engine.match_index(peer_id) > 0",
+        "and True",
         _MEMBERSHIP,
     ),
     mutant(
         "silence-passes-for-joining",
         "coord/replication/raft/membership/reconfiguration.py",
-        "applicants(heard_at)",
-        "applicants(context.now())",
+        "lately and peer_id not in self._joining.joining_peers()",
+        "lately",
         _MEMBERSHIP,
     ),
     mutant(
