@@ -97,3 +97,35 @@ def test_a_removal_does_not_rely_on_a_reply_from_before_a_voter_lost_its_disk() 
     scenario = started(3)
     scenario.run("stop n3 ; wipe n3 ; start n3 ; remove-member n1 n2")
     assert voters(scenario) == ("n1", "n2", "n3")
+
+
+def test_a_removed_node_stops_although_its_lost_change_has_a_higher_index() -> None:
+    scenario = started(3)
+    scenario.run("partition n1 | n2 n3" + " ; propose n1 lost" * 5)
+    scenario.run("add-member n1 n4 ; sync n1 ; stop n1 ; heal ; wait 1000ms ; campaign n2")
+    scenario.run("run 1000ms ; remove-member n2 n1 ; run 3500ms")
+    assert "n1 stops itself: RemovedFromClusterError" in "\n".join(
+        scenario.run("start n1 ; run 200ms")
+    )
+
+
+def test_a_node_that_is_removed_while_it_copies_the_log_stops() -> None:
+    scenario = started(3)
+    scenario.run("add-member n1 n4 ; stabilize ; add-node n4 members=n1,n2,n3,n4")
+    admit(scenario, "n4")
+    assert not has_joined(scenario, "n4")
+    scenario.run("remove-member n1 n4 ; stabilize n1 n2 n3 ; deliver n1 n4")
+    assert scenario.cluster.nodes["n4"].replica is None
+
+
+def test_a_node_that_was_added_again_ignores_a_late_notice_of_its_removal() -> None:
+    scenario = started(3)
+    scenario.run("stop n3 ; remove-member n1 n3 ; stabilize")
+    notice = scenario.cluster.nodes["n1"].up().reconfiguration.farewell()
+    assert notice is not None
+    assert notice["committed"]
+    scenario.run("add-member n1 n3 ; stabilize ; wipe n3 ; start n3")
+    admit(scenario, "n3")
+    scenario.cluster.nodes["n3"].up().refused("n1", notice)
+    scenario.run("run 500ms")
+    assert has_joined(scenario, "n3")

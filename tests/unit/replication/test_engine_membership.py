@@ -342,6 +342,18 @@ def test_an_older_word_of_its_removal_is_ignored() -> None:
     assert world.replica.electorate.membership.index == 3
 
 
+@pytest.mark.parametrize("term", [{}, {"term": 1}, {"term": 2}, {"term": "3"}])
+def test_only_a_leader_of_a_later_term_overrules_a_list_at_a_higher_index(term: dict) -> None:
+    world = ReplicaWorld()
+    world.append("n2", 2, [2, b"\x01"], [2, MEMBERS + encode_members(WITH_N4)])
+    notice = {"index": 2, "members": encode_members(members_of("n2", "n3")), "committed": True}
+    world.replica.refused("n3", notice | term)
+    world.tick(0.1)
+    world.replica.refused("n3", notice | {"term": 3})
+    with pytest.raises(RemovedFromClusterError):
+        world.tick(0.1)
+
+
 def test_votes_of_others_than_voters_do_not_count() -> None:
     world = ReplicaWorld(members=WITH_N4)
     world.tick(5.0)

@@ -35,7 +35,8 @@ class JoinProtocol:
     """The joining role of a replica.
 
     `handlers` has the handler of each message type. `nonce` marks the questions of this run.
-    `admits` is `Leading.admits`."""
+    `admits` is `Leading.admits`. `admitted_by_list` is the index of the latest member list with
+    which a leader has admitted this run."""
 
     admits: Callable[[str, int], bool]
 
@@ -51,6 +52,7 @@ class JoinProtocol:
         self._now = context.now
         self._known = known
         self._nonce = nonce
+        self.admitted_by_list = 0
         self._answers: dict[str, Facts] = {}
         self._unanswered: set[str] = set()  # peers that were asked since they connected
         self._asked_at = -ASK_AGAIN_S
@@ -260,5 +262,7 @@ class JoinProtocol:
                 self._learn_founders(facts)
         elif message["nonce"] == self._nonce:
             self._answers[peer_id] = facts
+            if facts.admits:
+                self.admitted_by_list = membership.index
             self._known.hear(peer_id, membership)
             self.advance()

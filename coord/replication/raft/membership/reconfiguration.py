@@ -93,6 +93,7 @@ class Reconfiguration:
         present, engine = self._electorate.membership, self._engine
         leads = engine.leader_id == self._self_id and engine.commit_index >= engine.own_term_index
         return {
+            "term": engine.term,
             "index": present.index,
             "members": encode_members(present.members),
             "committed": leads and present.index <= engine.commit_index,
@@ -118,11 +119,28 @@ class Reconfiguration:
         The removal may also be in its own log, but that entry may be older than a later one that
         added the node again."""
         told = Membership(message["index"], decode_members(message["members"]))
-        is_later = told.index > self._electorate.membership.index
         is_out = message["committed"] and told.find(self._self_id) is None
-        if is_later and is_out and self._context.own_join.votes:
+        term = message.get("term")  # a refusal may lack it
+        if is_out and self._is_current(told.index, term if type(term) is int else 0):
             self._removed_by = told
         self._known.hear(peer_id, told)
+
+    def _is_current(self, index: int, term: int) -> bool:
+        """Return whether the committed list at `index`, which the leader of `term` named as its
+        latest, supersedes every list that this node knows.
+
+        That leader has committed an entry of its own term. So a list of an earlier term that it
+        lacks will never be committed, however high its index is."""
+        own, present = self._context.own_join, self._electorate.membership
+        if not own.votes:
+            # Its log may not have its addition yet, and a silent node waits to be added.
+            is_late = term < self._engine.term or index < self._joining.admitted_by_list
+            if is_late or not own.follows:
+                return False
+        if index > present.index:
+            return True
+        present_term = self._log.term_at(present.index)
+        return index > 0 and present_term is not None and present_term < term
 
     def _check_removed(self) -> None:
         if self._removed_by is not None:
