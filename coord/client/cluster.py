@@ -410,7 +410,7 @@ def _level(reply: pb.LevelResponse) -> FeatureLevel:
 
 
 def _members(reply: pb.MembersResponse) -> list[Member]:
-    return [Member(m.id, m.address, m.peer_address, m.learner) for m in reply.members]
+    return [Member(m.id, m.address, m.peer_address, m.learner, m.pending) for m in reply.members]
 
 
 def _member(member: pb.MemberStatus) -> MemberStatus:

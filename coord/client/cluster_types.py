@@ -174,12 +174,14 @@ class NodeDigest:
 @dataclass(frozen=True, slots=True)
 class Member:
     """A member of the cluster. Clients connect to `address`, and other nodes to `peer_address`. A
-    learner replicates the log but does not vote."""
+    learner replicates the log but does not vote. `pending` is "add", "promote" or "remove" while
+    that change of the member is not committed, and may still be undone."""
 
     id: str
     address: str
     peer_address: str
     learner: bool
+    pending: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 
 from coord.client.sync import Client
-from coord.client.transport.errors import CoordError
+from coord.client.transport.errors import CoordError, NotFoundError
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.secured import Access
 from coord.localcluster.state import NodeLayout
@@ -30,7 +31,8 @@ def leave(endpoints: Sequence[str], node_id: str, access: Access, timeout_ms: in
     with _client(endpoints, access, timeout_ms) as client:
         try:
             if any(member.id == node_id for member in client.cluster.members()):
-                client.cluster.remove_member(node_id)
+                with contextlib.suppress(NotFoundError):  # an earlier removal was under way
+                    client.cluster.remove_member(node_id)
         except CoordError as error:
             raise LocalClusterError(f"{node_id} could not be removed: {error}") from error
 

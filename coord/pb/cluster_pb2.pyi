@@ -278,16 +278,18 @@ class TransferLeaderResponse(_message.Message):
     def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("id", "address", "peer_address", "learner")
+    __slots__ = ("id", "address", "peer_address", "learner", "pending")
     ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LEARNER_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
     id: str
     address: str
     peer_address: str
     learner: bool
-    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., peer_address: _Optional[str] = ..., learner: _Optional[bool] = ...) -> None: ...
+    pending: str
+    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., peer_address: _Optional[str] = ..., learner: _Optional[bool] = ..., pending: _Optional[str] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ()

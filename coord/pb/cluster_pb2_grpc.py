@@ -148,7 +148,7 @@ class ClusterServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListMembers(self, request, context):
-        """Lists the members known to the leader.
+        """Lists the members known to the leader, and marks a change that is not committed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -292,6 +292,8 @@ class ReplicaStatus:
     catching_up: bool = False
     # Voters that are up, but have not been connected with this node both ways since its start.
     awaited: tuple[str, ...] = ()
+    # The last members that are known to be committed, if `members` are not.
+    committed_members: tuple[Member, ...] | None = None
 
 
 class AppliedEntry(NamedTuple):

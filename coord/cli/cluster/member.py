@@ -33,7 +33,9 @@ CATCH_UP_MS = 60_000
 
 @remote(app, "list")
 async def list_members(cli: Remote) -> None:
-    """List the members, as seen by the leader."""
+    """List the members, as seen by the leader.
+
+    The column `pending` appears while a change is not committed, and may still be undone."""
     async with cli.client() as client:
         _show(cli, await client.cluster.members())
 
@@ -206,12 +208,15 @@ def _show(cli: Remote, members: Sequence[Member]) -> None:
                 "address": member.address,
                 "peer_address": member.peer_address,
                 "learner": member.learner,
+                "pending": member.pending,
             }
             for member in members
         ]
         cli.out.json({"members": rows})
         return
-    cli.out.table(
-        ("node", "address", Column("peer address", rank=1), "votes"),
-        [(m.id, m.address, m.peer_address, "no" if m.learner else "yes") for m in members],
-    )
+    columns = ("node", "address", Column("peer address", rank=1), "votes", "pending")
+    cells = [
+        (m.id, m.address, m.peer_address, "no" if m.learner else "yes", m.pending) for m in members
+    ]
+    shown = None if any(member.pending for member in members) else -1
+    cli.out.table(columns[:shown], [row[:shown] for row in cells])

@@ -32,6 +32,7 @@ def status_of(
 ) -> ReplicaStatus:
     """Return the present status. `serving`: the node takes part."""
     engine, log = replica.engine, replica.log
+    is_changing = replica.electorate.membership.index > engine.commit_index
     return ReplicaStatus(
         node_id=replica.electorate.self_id,
         role=replica.role if serving else Role.FOLLOWER,
@@ -54,6 +55,7 @@ def status_of(
         epoch=replica.own_join.stored.epoch,
         catching_up=replica.catch_up.is_under_way,
         awaited=replica.first_contact.awaited,
+        committed_members=log.memberships.at(engine.commit_index).members if is_changing else None,
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from coord.core.auth.queries import used_join_tokens
 from coord.core.auth.tokens import RevokeToken
@@ -48,26 +48,23 @@ class MemberChanges:
     async def list_members(self, call: Call) -> bytes:
         """Return the members. The leader first confirms that it still leads."""
         call.parse(pb.ListMembersRequest)
-        await self._replicator.read_barrier()
-        return _answer(self._replicator.status().members)
+        return _answer(*await self._confirmed_members())
 
     async def add(self, call: Call) -> bytes:
-        """Add a member as a learner. It is not an error if it exists already with these
-        addresses."""
+        """Add a member as a learner. It is not an error if its addition with these addresses is
+        committed already."""
         request = call.parse(pb.AddMemberRequest)
         new = checked_learner(request.id, request.address, request.peer_address)
-        present = self._find(new.node_id)
-        if present is not None and _places(present) == _places(new):
-            return await self.list_members(call.with_request(b""))
-        return await self._change(AddLearner(new))
+        return await self._change_unless(
+            lambda one: one.node_id == new.node_id and _places(one) == _places(new), AddLearner(new)
+        )
 
     async def promote(self, call: Call) -> bytes:
-        """Make a learner a voter. It is not an error if the member votes already."""
+        """Make a learner a voter. It is not an error if its promotion is committed already."""
         node_id = _name(call.parse(pb.PromoteMemberRequest).id)
-        present = self._find(node_id)
-        if present is not None and not present.learner:
-            return await self.list_members(call.with_request(b""))
-        return await self._change(Promote(node_id))
+        return await self._change_unless(
+            lambda one: one.node_id == node_id and not one.learner, Promote(node_id)
+        )
 
     async def remove(self, call: Call) -> bytes:
         """Remove a member. If it is the leader, it transfers the leadership, and the call follows
@@ -91,12 +88,29 @@ class MemberChanges:
     def _replicator(self) -> Replicator:
         return self._backend.replicator
 
-    def _find(self, node_id: str) -> Member | None:
-        members = self._replicator.status().members
-        return next((member for member in members if member.node_id == node_id), None)
+    async def _confirmed_members(self) -> tuple[Sequence[Member], Sequence[Member]]:
+        """Return the latest and the committed members, once this node has confirmed that it
+        leads."""
+        await self._replicator.read_barrier()
+        status = self._replicator.status()
+        return status.members, status.committed_members or status.members
+
+    async def _change_unless(
+        self, is_result: Callable[[Member], bool], change: MembershipChange
+    ) -> bytes:
+        """Make a change, unless its result is committed and no later change undoes it.
+
+        While an earlier request for it is not committed, the change is refused as in progress, and
+        the caller asks again."""
+        if any(map(is_result, self._replicator.status().members)):
+            latest, committed = await self._confirmed_members()
+            if any(map(is_result, latest)) and any(map(is_result, committed)):
+                return _answer(latest, committed)
+        return await self._change(change)
 
     async def _change(self, change: MembershipChange) -> bytes:
-        return _answer(await self._replicator.change_members(change))
+        members = await self._replicator.change_members(change)
+        return _answer(members, members)
 
 
 def checked_learner(node_id: str, address: str, peer_address: str) -> Member:
@@ -109,7 +123,9 @@ def checked_learner(node_id: str, address: str, peer_address: str) -> Member:
     )
 
 
-def _answer(members: Iterable[Member]) -> bytes:
+def _answer(latest: Iterable[Member], committed: Iterable[Member]) -> bytes:
+    """Encode the members. One that is being removed is listed until that is committed."""
+    before, after = ({one.node_id: one for one in members} for members in (committed, latest))
     return pb.MembersResponse(
         members=[
             pb.Member(
@@ -117,10 +133,19 @@ def _answer(members: Iterable[Member]) -> bytes:
                 address=member.client_address,
                 peer_address=member.peer_address,
                 learner=member.learner,
+                pending=_pending(before.get(node_id), after.get(node_id)),
             )
-            for member in members
+            for node_id, member in sorted((before | after).items())
         ]
     ).SerializeToString()
+
+
+def _pending(before: Member | None, after: Member | None) -> str:
+    if before is None:
+        return "add"
+    if after is None:
+        return "remove"
+    return "promote" if before.learner and not after.learner else ""
 
 
 def _places(member: Member) -> tuple[str, str]:
