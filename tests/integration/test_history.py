@@ -249,7 +249,7 @@ async def test_many_pages_are_copied_and_restored_within_the_budget(
         assert copied[:count] == restored[:count] == original[:count]
 
 
-async def test_a_stalled_copy_stops_an_erasure_and_warns_of_a_removal(
+async def test_a_stalled_copy_stops_an_erasure_and_delays_a_removal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async def unreachable(*_: object) -> bytes:
@@ -275,9 +275,13 @@ async def test_a_stalled_copy_stops_an_erasure_and_warns_of_a_removal(
             await client.cluster.transfer_leader("n3")
             with pytest.raises((CommandError, CoordError), match=r"incomplete .cannot copy from"):
                 await shell.run("coord erase --label user=annika --yes --timeout-ms 1000")
-            await shell.run("coord member remove n1")
-            assert "warning: the run history of n3 is incomplete" in capsys.readouterr().err
+            await shell.run("coord member remove n1")  # n2 has a complete copy
+            with pytest.raises(CommandError, match=r"n2 was not removed.*n3: c.*--force"):
+                await shell.run("coord member remove n2 --wait-ms 1")
+            removal = asyncio.create_task(shell.run("coord member remove n2"))
+            await eventually(lambda: "waiting to remove n2" in capsys.readouterr().err)
+            assert not removal.done()
+        await removal
+        assert not server.backend.history_copy()
         assert "erased 1 " in await shell.run("coord erase --label user=annika --yes")
         assert await ids(client) == []
-        await shell.run("coord member remove n2")
-        assert "warning: the run history" not in capsys.readouterr().err

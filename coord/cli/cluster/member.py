@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
 from typing import Annotated
 
 import typer
@@ -11,7 +12,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
-from coord.client import Client, CoordError, Member
+from coord.client import Client, Member, MemberStatus, PermissionDeniedError
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.terminal.options import whole
 
@@ -28,7 +29,18 @@ Wait = Annotated[
     int,
     whole("--wait-ms", low=1, high=86_400_000, help="How long a new node may take to catch up."),
 ]
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force",
+        help="Do not wait for another complete copy of the run history. Runs that only the "
+        "removed node has are lost.",
+    ),
+]
 CATCH_UP_MS = 60_000
+HISTORY_COPY_MS = 600_000
+_POLL_S = 0.5
+_HOPELESS_POLLS = 3  # in a row without a source or a target for the copy; one may be a glitch
 
 
 @remote(app, "list")
@@ -77,12 +89,22 @@ async def promote_learner(cli: Remote, node: NodeArgument, wait_ms: Wait = CATCH
 
 
 @remote(app, "remove")
-async def remove(cli: Remote, node: NodeArgument) -> None:
+async def remove(
+    cli: Remote,
+    node: NodeArgument,
+    wait_ms: Annotated[
+        int,
+        whole("--wait-ms", low=1, high=86_400_000, help="How long to wait for the run history."),
+    ] = HISTORY_COPY_MS,
+    force: Force = False,
+) -> None:
     """Remove a member. A leader transfers leadership first, and a running node shuts down.
 
-    The cluster refuses if the remaining reachable nodes would not form a majority."""
+    The command first waits until another member has a complete copy of the run history. The cluster
+    refuses if the remaining reachable nodes would not form a majority."""
     async with cli.client() as client:
-        await _warn_about_copies(client, node)
+        if not force:
+            await _await_history_copy(client, await client.cluster.members(), node, wait_ms)
         _show(cli, await client.cluster.remove_member(node))
 
 
@@ -94,6 +116,7 @@ async def replace(
     address: ClientAddress,
     peer_address: PeerAddress,
     wait_ms: Wait = CATCH_UP_MS,
+    force: Force = False,
 ) -> None:
     """Replace a dead node: remove OLD, add NEW, and promote it once it has caught up.
 
@@ -105,8 +128,10 @@ async def replace(
         )
     check_addresses(address, peer_address)
     async with cli.client() as client:
-        if check_replacement(await client.cluster.members(), old, new, address, peer_address):
-            await _warn_about_copies(client, old)
+        members = await client.cluster.members()
+        if check_replacement(members, old, new, address, peer_address):
+            if not force:
+                await _await_history_copy(client, members, old, wait_ms)
             await client.cluster.remove_member(old)
             _say(cli, f"{old} was removed")
         await client.cluster.add_member(new, address, peer_address)
@@ -114,19 +139,51 @@ async def replace(
         _show(cli, await client.cluster.promote_member(new, timeout_ms=wait_ms))
 
 
-async def _warn_about_copies(client: Client, leaving: str) -> None:
-    """Warn if a remaining member may still need the run history of the one that leaves."""
-    try:
-        nodes = await client.cluster.diagnose()
-    except CoordError:  # for example, a role that may only change the members
-        return
-    for one in nodes:
-        if one.history_copy and one.id != leaving:
-            note(
-                f"warning: the run history of {one.id} is incomplete ({one.history_copy}), so the "
-                f"cluster loses any runs that only {leaving} has; wait for the history check of "
-                "'coord doctor' to pass before you remove another member"
+async def _await_history_copy(
+    client: Client, members: Sequence[Member], leaving: str, wait_ms: int
+) -> None:
+    """Return once a member that stays has the whole run history. Raises CommandError."""
+    ids = {member.id for member in members}
+    if leaving not in ids or len(ids) == 1:
+        return  # the cluster refuses the removal
+    now = asyncio.get_running_loop().time
+    deadline, goal, hopeless, has_reported = now() + wait_ms / 1000, 0, 0, False
+    while True:
+        try:
+            nodes = (await client.cluster.status()).members
+            copying = {one.id: one.history_copy for one in await client.cluster.diagnose()}
+        except PermissionDeniedError as error:
+            raise CommandError(
+                f"{leaving} was not removed, because the run history cannot be checked: {error}. "
+                "Use credentials that may read the cluster's status, or pass --force"
+            ) from error
+        # A node knows what its history lacks only once it has caught up with the log.
+        goal = goal or max(one.commit_index for one in nodes)
+        lacks = {one.id: _history_lack(one, goal, copying) for one in nodes if one.id != leaving}
+        if not all(lacks.values()):
+            return
+        why = "; ".join(f"{node_id}: {lack}" for node_id, lack in lacks.items())
+        problem = f"no other member has a complete run history ({why})"
+        can_copy = leaving in copying and len(copying) > 1
+        hopeless = 0 if can_copy else hopeless + 1
+        if hopeless >= _HOPELESS_POLLS or now() >= deadline:
+            down = "the other members" if leaving in copying else leaving
+            remedy = "Run the command again to keep waiting" if can_copy else f"Start {down} again"
+            raise CommandError(
+                f"{leaving} was not removed: {problem}. {remedy}, or pass --force to lose the "
+                f"runs that only {leaving} has"
             )
+        if not has_reported:
+            note(f"waiting to remove {leaving}: {problem}")
+            has_reported = True
+        await asyncio.sleep(_POLL_S)
+
+
+def _history_lack(node: MemberStatus, goal: int, copying: Mapping[str, str]) -> str:
+    """Return why the run history of a node may be incomplete, or ""."""
+    if not node.reachable or node.id not in copying:
+        return "not reachable"
+    return "catching up with the log" if node.applied_index < goal else copying[node.id]
 
 
 def check_addresses(address: str, peer_address: str) -> None:

@@ -286,14 +286,51 @@ def test_a_new_node_may_take_over_the_addresses_of_the_old_one(
         for name in ("members", "remove_member", "add_member", "promote_member")
     }
     where = ["--address", address[0], "--peer-address", address[1]]
-    cli.client.replies["cluster.diagnose"] = [
-        SimpleNamespace(id=one, history_copy="copying from n3") for one in ("n1", "n2")
-    ]
+    with_histories(cli, {"n2": "copying from n3", "n3": ""})
     result = cli("member", "replace", "n1", "n9", *where)
-    assert (result.code, result.err.count("\n")) == (0, 1)
-    assert result.err.startswith("warning: the run history of n2 is incomplete")
-    verbs = ["members", "diagnose", "remove_member", "add_member", "promote_member"]
+    assert (result.code, result.err) == (0, "")
+    verbs = ["members", "status", "diagnose", "remove_member", "add_member", "promote_member"]
     assert names(cli) == [f"cluster.{name}" for name in verbs]
+
+
+def with_histories(cli: Cli, copying: dict[str, str], behind: str = "") -> None:
+    """Only the nodes in `copying` are up. The node `behind` has not caught up with the log."""
+    nodes = [
+        SimpleNamespace(
+            id=one.id,
+            reachable=one.id in copying,
+            commit_index=9,
+            applied_index=1 if one.id == behind else 9,
+        )
+        for one in MEMBERS
+    ]
+    cli.client.replies["cluster.status"] = SimpleNamespace(members=nodes)
+    cli.client.replies["cluster.diagnose"] = [
+        SimpleNamespace(id=node_id, history_copy=why) for node_id, why in copying.items()
+    ]
+
+
+@pytest.mark.parametrize(
+    ("copying", "options", "words"),
+    [
+        ({"n1": "", "n2": "copying from n1"}, ["--wait-ms", "1"], "n3: not reachable). Run the"),
+        ({"n1": "", "n3": ""}, ["--wait-ms", "1"], "n3: catching up with the log"),
+        ({"n2": "cannot copy from n1"}, [], "Start n1 again, or pass --force"),
+        ({"n1": ""}, [], "Start the other members again"),
+    ],
+)
+def test_the_only_complete_run_history_is_removed_only_by_force(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, copying: dict, options: list[str], words: str
+) -> None:
+    monkeypatch.setattr("coord.cli.cluster.member._POLL_S", 0)
+    cli.client.replies |= {"cluster.members": MEMBERS, "cluster.remove_member": MEMBERS[1:]}
+    with_histories(cli, copying, behind="n3")
+    result = cli("member", "remove", "n1", *options)
+    assert result.code == 1
+    assert words in result.err
+    assert "cluster.remove_member" not in names(cli)
+    assert cli("member", "remove", "n1", "--force").code == 0
+    assert names(cli)[-1] == "cluster.remove_member"
 
 
 def test_an_interrupted_replacement_is_taken_up_again(cli: Cli) -> None:
