@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from coord.core.base.names import Name
 from coord.core.scheduling.commands import SetLimit, SetWorker
+from coord.core.scheduling.limits.depths import DEPTH_LABEL, at_depth
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import held_limits
@@ -82,14 +83,17 @@ def _labels(tables: SchedulingTables) -> dict[Name, str]:
 
 
 def _used_of_keys(state: State, labels: dict[Name, str]) -> Usage:
-    """What tasks have of the keys of limits: the limit, its label and the value of that."""
+    """What tasks have of the keys of limits: the limit, its label and the value of that. Each
+    depth below a holder has slots of its own."""
     used: Usage = Counter()
     for task in _running(state) if labels else ():
         demands = None if task.needs is None else task.needs.demands
         for name, cost in () if demands is None else demands.limits:
             at = (task.queue[0], name)
             if at in labels:
-                used[KEY, (*at, labels[at], dict(task.labels).get(labels[at], ""))] += cost
+                own = dict(task.labels)
+                key, depth = own.get(labels[at], ""), own.get(DEPTH_LABEL + name, "")
+                used[KEY, (*at, labels[at], at_depth(key, depth) if depth else key)] += cost
     return used
 
 
