@@ -15,11 +15,13 @@
 hidden byte nodes, voters, learners; /* at the start; the other nodes are empty */
 hidden byte max_term, max_changes, max_writes, max_lost_disks;
 hidden byte admission, adopt_term, catch_up, record, guests, listen, hold, incarnations; /* rules */
+hidden byte fixed_goal, confirm; /* rules */
 hidden byte checks_progress;
 
 /* ---- Properties. Spin reports a violation by the name of its variable. */
 
 hidden byte one_leader_per_term, no_entry_lost, one_history, majority_can_elect;
+hidden byte catching_up_ends;
 
 /* ---- Sets */
 
@@ -104,12 +106,28 @@ inline append(l) {
   acks[e] = BIT(l)
 }
 
+/* CATCH_UP: the log has an entry that the leader of the node's term has committed, and that is no
+ * older than the admission. That is the earliest goal that a node can get, and it may also wait for
+ * any later one. FIXED_GOAL: without the rule, the goal moves to that leader's latest commit. */
+#define HAS_CAUGHT_UP(n) \
+  (term[n] && LOG(n) & committed & ~BELOW(START(term[n])) & ~BELOW(admitted_by[n]) && \
+  (fixed_goal || !(committed & leader_log[term[n]] & ~LOG(n))))
+#define MAY_FINISH(n) (!IN(n, silent | voting) && (!catch_up || HAS_CAUGHT_UP(n)))
+#define FINISHING (MAY_FINISH(0) | MAY_FINISH(1) << 1 | MAY_FINISH(2) << 2 | \
+  (nodes == 4 && MAY_FINISH(3)) << 3)
+
+hidden byte finishing;
+
+/* If a commit could take a node's goal away from it, steady writes could do so for ever. */
 inline commit(l) {
   for (i : START(term[l]) .. last[l]) {
     if
     :: MAJORITY(acks[i], VOTERS(l)) ->
        printf("n%d commits entry %d\n", l + 1, i);
+       finishing = (checks_progress -> FINISHING : 0);
        committed = committed | BIT(i);
+       catching_up_ends = !finishing || !(finishing & ~FINISHING);
+       assert(catching_up_ends);
        acks[i] = 0
     :: else
     fi
@@ -167,6 +185,10 @@ inline count_votes(c) {
 
 #define MAY_CHANGE(l) (changes < max_changes && MAY_APPEND(l) && IN(awaited[term[l]], committed))
 
+/* CONFIRM: the leader promotes a learner on its report that it has stored that it votes. Without
+ * the rule, it is enough that the learner has stopped asking. */
+#define SEEMS_TO_VOTE(n) (IN(n, voting) || !confirm && MAY_FINISH(n))
+
 inline change(l, f, is_voter, is_member) {
   changes++;
   append(l);
@@ -209,11 +231,8 @@ inline admit(n) {
   skip
 }
 
-/* CATCH_UP: the log has an entry that the leader of the node's term has committed, and that is no
- * older than the admission. */
-#define HAS_CAUGHT_UP(n) \
-  (term[n] && LOG(n) & committed & ~BELOW(START(term[n])) & ~BELOW(admitted_by[n]))
-
+/* A node that may finish has decided to vote, and stops asking. This step stores the decision, and
+ * a restart before it leaves the node following. */
 inline begin_to_vote(n) {
   printf("n%d votes from now on\n", n + 1);
   silent = silent & ~BIT(n);
@@ -291,7 +310,7 @@ inline found(n) {
   :: d_step { MAY_SEND(n, p) && LOG(n) & ~LOG(p) -> replicate(n, p) } \
   :: d_step { MAY_CHANGE(n) && p < nodes && !IN(p, MEMBERS(n)) -> \
        printf("n%d adds n%d\n", n + 1, p + 1); change(n, p, 0, 1) } \
-  :: d_step { MAY_CHANGE(n) && IN(p, voting & MEMBERS(n) & ~VOTERS(n)) -> \
+  :: d_step { MAY_CHANGE(n) && IN(p, MEMBERS(n) & ~VOTERS(n)) && SEEMS_TO_VOTE(p) -> \
        printf("n%d promotes n%d\n", n + 1, p + 1); change(n, p, 1, 1) } \
   :: d_step { MAY_CHANGE(n) && IN(p, MEMBERS(n)) -> \
        printf("n%d removes n%d\n", n + 1, p + 1); change(n, p, 0, 0) } \
@@ -309,7 +328,7 @@ end:
   :: d_step { writes < max_writes && MAY_APPEND(n) -> writes++; append(n); commit(n) }
   :: d_step { lost_disks < max_lost_disks && !IS_UNDECIDED(n) -> lose_disk(n) }
   :: d_step { committed & admitting[n] -> admit(n) }
-  :: d_step { !IN(n, silent | voting) && (!catch_up || HAS_CAUGHT_UP(n)) -> finish_rebuild(n) }
+  :: d_step { MAY_FINISH(n) -> finish_rebuild(n) }
   :: d_step { MAY_FOUND(n) -> choose(n) }
   :: d_step { !IN(n, voting) && CHOICE(n) -> found(n) }
   od
@@ -335,7 +354,10 @@ hidden byte live, support, is_promised;
   TELLS(0, v, c) || TELLS(1, v, c) || TELLS(2, v, c) || TELLS(3, v, c)))
 
 /* `live` is a majority of the voters at the last committed entry e. Progress is promised if it is
- * also a majority of any later list in its logs. Then one of its nodes must be able to win. */
+ * also a majority of any later list in its logs. Then one of its nodes must be able to win. So must
+ * one of all nodes, whatever their lists, as long as a founded cluster has lost no disk. */
+#define IS_INTACT (voters && !lost_disks && live == voting)
+
 inline check_live_nodes() {
   is_promised = true; majority_can_elect = false;
   for (i : 0 .. nodes - 1) {
@@ -349,7 +371,7 @@ inline check_live_nodes() {
     fi
   }
   if
-  :: is_promised && !majority_can_elect ->
+  :: (is_promised || IS_INTACT) && !majority_can_elect ->
      for (i : 0 .. nodes - 1) { if :: !IN(i, live) -> printf("n%d is down\n", i + 1) :: else fi }
      assert(majority_can_elect)
   :: else
@@ -364,7 +386,8 @@ inline check_progress() {
   od;
   for (live : 1 .. voting) {
     if
-    :: !(live & ~voting) && MAJORITY(live, VOTERS_AT(e, NAMES(history))) -> check_live_nodes()
+    :: IS_INTACT || !(live & ~voting) && MAJORITY(live, VOTERS_AT(e, NAMES(history))) ->
+       check_live_nodes()
     :: else
     fi
   }
@@ -379,6 +402,7 @@ init {
     SETTING(max_term); SETTING(max_changes); SETTING(max_writes); SETTING(max_lost_disks);
     SETTING(admission); SETTING(adopt_term); SETTING(catch_up); SETTING(record);
     SETTING(guests); SETTING(listen); SETTING(hold); SETTING(incarnations);
+    SETTING(fixed_goal); SETTING(confirm);
     assert(max_term <= TERMS && max_changes + max_writes < PER_TERM && max_lost_disks <= 2);
     for (i : 1 .. 15) { size[i] = size[i / 2] + i % 2 }
     voting = BELOW(voters + learners);

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 
 SAFETY = ("one_leader_per_term", "no_entry_lost", "one_history")
-PROGRESS = ("majority_can_elect",)
+PROGRESS = ("majority_can_elect", "catching_up_ends")
 
 
 @dataclass(frozen=True)
@@ -48,6 +48,7 @@ class Search:
 
 
 _FOUNDING = Bounds(3, 0, 0, max_term=1, max_changes=0, max_writes=0, max_lost_disks=2)
+_ALONE = Bounds(4, 1, 0, max_term=2, max_changes=3, max_writes=0, max_lost_disks=1)
 _REBUILD = Bounds(3, 3, 0, max_term=3, max_changes=1, max_writes=1, max_lost_disks=2)
 _GROWTH = Bounds(4, 3, 0, max_term=2, max_changes=3, max_writes=0, max_lost_disks=1)
 _LEARNER = Bounds(4, 3, 1, max_term=2, max_changes=2, max_writes=0, max_lost_disks=1)
@@ -58,6 +59,8 @@ COUNTEREXAMPLES = (
     Search(_REBUILD, "admission", SAFETY),
     Search(_REMOVAL, "adopt-term", SAFETY),
     Search(_LEARNER, "catch-up", SAFETY),
+    Search(_REBUILD, "fixed-goal", PROGRESS),
+    Search(_ALONE, "confirm", PROGRESS),
     Search(_REBUILD, "record", SAFETY),
     Search(_GROWTH, "guests", PROGRESS),
     Search(_LEARNER, "hold", PROGRESS),
@@ -69,7 +72,7 @@ RULES = tuple(search.without for search in COUNTEREXAMPLES if search.without)
 SHORT = (
     _FOUNDING,
     Bounds(3, 0, 0, max_term=2, max_changes=1, max_writes=0, max_lost_disks=1),
-    Bounds(4, 1, 0, max_term=2, max_changes=3, max_writes=0, max_lost_disks=1),
+    _ALONE,
     _REBUILD,
     _GROWTH,
     _LEARNER,

@@ -1,5 +1,5 @@
 """Each rule that the model in tests/model needs, taken out of the real code. The scenario that was
-made from the model's counterexample must catch it."""
+made from the model's counterexample must catch it. Scenarios also guard two related rules."""
 
 from __future__ import annotations
 
@@ -21,6 +21,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _SCENARIOS,
     ),
     mutant(
+        "admission-outlives-its-directory",
+        f"{_RAFT}/leading.py",
+        "if asked == nonce:",
+        "if asked is not None:",
+        _SCENARIOS,
+    ),
+    mutant(
+        "snapshot-with-uncommitted-members",
+        f"{_RAFT}/snapshots/exchange.py",
+        "membership = self._log.memberships.at(index)",
+        "membership = self._log.memberships.latest",
+        _SCENARIOS,
+    ),
+    mutant(
         "without-adopt-term",
         _RULES,
         "return Follow(max(admitted_in))",
@@ -32,6 +46,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _RULES,
         'return Wait("copying the log; this node will vote once it has all committed entries")',
         "return BeginToVote()",
+        _SCENARIOS,
+    ),
+    mutant(
+        "without-fixed-goal",
+        _PROTOCOL,
+        "goal = told if self._goal is None else self._goal",
+        "goal = told",
+        _SCENARIOS,
+    ),
+    mutant(
+        "without-confirm",
+        _PROTOCOL,
+        "self._unconfirmed[peer_id] = now",
+        "del self._unconfirmed[peer_id]",
         _SCENARIOS,
     ),
     mutant("without-record", _PROTOCOL, "next(filter(None, records), ())", "()", _SCENARIOS),
