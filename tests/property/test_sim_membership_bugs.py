@@ -32,7 +32,7 @@ class Scenario:
     words: str
     founders: int
     faults: tuple[Fault, ...]
-    state: RareState
+    state: RareState | None
 
     def plan(self, seed: int) -> SimPlan:
         return replace(empty_plan(seed, nodes=self.founders), faults=self.faults, lease_s=0.0)
@@ -94,6 +94,13 @@ SCENARIOS = {
         ),
         RareState.MINORITY_DOWN,
     ),
+    "moving-goal": Scenario("of steady writes", 1, (Fault(0.0, "slow_join", amount=0.1),), None),
+    "early-promotion": Scenario(
+        "before it had stored", 1, (Fault(0.0, "slow_join", amount=2.0),), None
+    ),
+    "ignored-removal": Scenario(
+        "did not stop", 3, (Fault(0.0, "remove_deposed", amount=20),), RareState.MINORITY_DOWN
+    ),
 }
 
 
@@ -106,7 +113,7 @@ def test_a_membership_bug_is_caught(name: str) -> None:
             print(f"{name} is caught with seed {plan.seed}: {failure}")
             report = run_one(plan)
             assert report.failure is None
-            assert scenario.state in report.states
+            assert scenario.state is None or scenario.state in report.states
             return
         seen.add(failure)
     pytest.fail(f"not caught; instead: {seen}")

@@ -20,6 +20,7 @@ from coord.replication.raft.membership import join_rules
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.join_rules import Decision, Facts, Follow
 from coord.replication.raft.membership.known_peers import KnownPeers
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.progress import LeaderAccount
 from coord.storage.wal import JoinState, Standing
 from tests.support.public_bugs import Plant, main
@@ -81,6 +82,33 @@ def rebuilt_node_counts_by_its_configuration(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(JoinProtocol, "_set", without_founders)
 
 
+def goal_moves_with_each_commit(patch: pytest.MonkeyPatch) -> None:
+    heard_append = JoinProtocol.heard_append
+
+    def moving(self: JoinProtocol, term: int, commit_index: int) -> None:
+        self._goal = None
+        heard_append(self, term, commit_index)
+
+    patch.setattr(JoinProtocol, "heard_append", moving)
+
+
+def silence_passes_for_having_joined(patch: pytest.MonkeyPatch) -> None:
+    def forget(self: JoinProtocol) -> None:
+        since = self._now() - 1.0
+        self._unconfirmed = {peer: at for peer, at in self._unconfirmed.items() if at >= since}
+
+    patch.setattr(JoinProtocol, "_ask_silent_applicants", forget)
+
+
+def only_a_higher_index_removes(patch: pytest.MonkeyPatch) -> None:
+    is_current = Reconfiguration._is_current
+
+    def by_index(self: Reconfiguration, index: int, term: int) -> bool:
+        return index > self._electorate.membership.index and is_current(self, index, term)
+
+    patch.setattr(Reconfiguration, "_is_current", by_index)
+
+
 def commit_stops_at_an_earlier_term(patch: pytest.MonkeyPatch) -> None:
     def synced(self: HardenedEngine) -> int:
         return min(self.commit_index, self._log.synced_index)
@@ -95,6 +123,9 @@ BUGS: dict[str, Plant] = {
     "second-history": empty_node_ignores_calls,
     "wrong-quorum": rebuilt_node_counts_by_its_configuration,
     "early-commit": commit_stops_at_an_earlier_term,
+    "moving-goal": goal_moves_with_each_commit,
+    "early-promotion": silence_passes_for_having_joined,
+    "ignored-removal": only_a_higher_index_removes,
 }
 
 if __name__ == "__main__":

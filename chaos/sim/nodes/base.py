@@ -104,6 +104,7 @@ class SimNode(ABC):
         self.watcher = watcher
         self.disk = SimDisk()
         self.sync_delay_s = 0.001
+        self.sync_floor_s = 0.0001  # the time of the fastest sync
         self.store_faults = StoreFaults(clock)
         self.run = 0
         self.alive = False
@@ -160,7 +161,7 @@ class SimNode(ABC):
 
     def heal(self) -> None:
         """End the faults of this node and its disk, and cancel those that are set."""
-        self.sync_delay_s = 0.001
+        self.sync_delay_s, self.sync_floor_s = 0.001, 0.0001
         self.stalled_until = 0.0
         self.dies_at_send = self.dies_in_start = None
         self.disk.free_bytes = None

@@ -410,7 +410,7 @@ class HardenedNode(SimNode):
             self.later(DISK_RETRY_S, self._write)
             return
         self._up().block_writes(None)
-        delay_s = 0.0001 + (self.sync_delay_s - 0.0001) * self._rng.random()
+        delay_s = self.sync_floor_s + (self.sync_delay_s - self.sync_floor_s) * self._rng.random()
         if self.store_faults.hits("log_slow"):
             delay_s += SLOW_SYNC_S
         began = self.now()

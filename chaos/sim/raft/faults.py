@@ -154,3 +154,9 @@ class RaftFaults(FaultInjector):
 
     def _replace(self, fault: Fault) -> None:
         self._operator.replace()
+
+    def _slow_join(self, fault: Fault) -> None:
+        self._operator.grow_with_slow_disk(fault.amount)
+
+    def _remove_deposed(self, fault: Fault) -> None:
+        self._operator.remove_deposed_leader(writes=int(fault.amount))

@@ -7,14 +7,17 @@ from itertools import combinations
 from random import Random
 from typing import Final
 
+from chaos.sim.invariants import Violation
 from chaos.sim.nodes.base import member_of
 from chaos.sim.raft.node import RaftNode
 from chaos.sim.raft.stage import RaftStage
 from chaos.sim.rare_states import RareState
+from chaos.sim.world import PROGRESS_S
 from coord.replication.port import AddLearner, MembershipChange, Promote, Remove
 
 _STEP_S: Final = 0.6  # after which the operator gives up one step of a procedure
 _RETRY_S: Final = 0.02
+_SYNCS_TO_JOIN: Final = 30  # several times as many as a node needs
 _SHUT_DOWN_SHARE: Final = 0.8  # of the retired nodes; a supervisor keeps restarting the others
 
 
@@ -93,6 +96,58 @@ class Operator:
         """Replace the oldest voter that runs by another node."""
         if self._grow():
             self._retire()
+
+    def grow_with_slow_disk(self, sync_s: float) -> None:
+        """Add a node whose syncs all take about this long, under writes that are more frequent, and
+        promote it as early as the leader allows. Check that it joins, and that it still votes after
+        a power cut at its promotion."""
+        stage = self._stage
+        stage.serve([])
+        if not self._complete(self.begin_adding):
+            return
+        name, node = self.subject, stage.replicas[self.subject]
+        node.sync_floor_s, node.sync_delay_s = sync_s * 0.9, sync_s
+        limit_s = PROGRESS_S + _SYNCS_TO_JOIN * sync_s
+        deadline = stage.clock.now + limit_s
+        while not self._begin(Promote(name), name):
+            if stage.clock.now >= deadline:
+                if not node.takes_part():
+                    raise Violation(f"{name} did not join within {limit_s:g} s of steady writes")
+                break
+            if (leader := stage.leader()) is not None:
+                stage.probes.write(leader.node_id)
+            stage.wait(sync_s / 8)
+        else:
+            stage.kill(node, power_loss=True)
+            stage.start(node)
+            if node.alive and not node.takes_part():
+                raise Violation(f"{name} was promoted before it had stored that it votes")
+        stage.serve([])
+
+    def remove_deposed_leader(self, writes: int) -> None:
+        """Remove a leader whose last writes and change of members were lost. Check that it stops
+        when it returns."""
+        stage = self._stage
+        stage.serve([])
+        old, members = stage.leader(), stage.ledger.members
+        spare = next((one for one in stage.plan.all_ids if not members.find(one)), None)
+        if not isinstance(old, RaftNode) or spare is None or len(members.voters) < 3:
+            return
+        for peer in members.ids:
+            if peer != old.node_id:
+                stage.network.break_link(old.node_id, peer, cut=True)
+        for _ in range(writes):
+            stage.probes.write(old.node_id)
+            stage.wait(0.005)
+        self._begin(AddLearner(member_of(spare)), spare)
+        stage.wait(_RETRY_S)
+        stage.kill(old, power_loss=False)
+        stage.serve([old.node_id])
+        if not old.alive and self._complete(lambda: self.begin_removing(old.node_id)):
+            stage.kept_down.discard(old.node_id)
+            stage.start(old)
+            if not stage.wait(PROGRESS_S, lambda: not old.alive):
+                raise Violation(f"{old.node_id} was removed, but did not stop")
 
     def _grow(self) -> bool:
         return self.add_learner() and self._complete(self.begin_promoting)

@@ -85,6 +85,7 @@ def raft_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPlan
     writer = _Writer(Random(f"raft/{seed}/{nodes}"))
     for _ in range(_EPISODES):
         writer.episode()
+    writer.finale()
     return replace(empty_plan(seed, nodes=nodes, level=level), faults=tuple(writer.faults))
 
 
@@ -110,6 +111,14 @@ class _Writer:
             self._add("serve", *self._rng.choices(roles, k=self._rng.choice((1, 1, 2))))
         if self._draws(0.8):
             self._add("serve")
+
+    def finale(self) -> None:
+        """Sometimes add a change of members that has to finish under adverse conditions."""
+        rng = self._rng
+        if self._draws(0.15):
+            self._add("remove_deposed", amount=rng.randint(0, 20))
+        if self._draws(0.15):
+            self._add("slow_join", amount=rng.choice((0.03, 0.1, 0.3, 2.0)))
 
     def _maintain(self) -> None:
         """Do what an operator does to a healthy cluster, which one node may miss."""
