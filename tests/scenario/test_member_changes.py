@@ -51,6 +51,19 @@ def test_a_rebuilt_node_votes_although_its_disk_never_has_the_latest_commit() ->
     assert slow.up().role is Role.FOLLOWER
 
 
+def test_a_heartbeat_without_a_commit_index_sets_no_goal() -> None:
+    scenario = RaftScenario()
+    scenario.run("cluster nodes=3 leader=n1 batch=1 ; propose n1 x ; propose n1 y ; stabilize")
+    scenario.run("stop n3 ; wipe n3 ; start n3")
+    admit(scenario, "n3")
+    leader = scenario.cluster.nodes["n1"].up()
+    leader.leading.sending.send_append("n3", 0, 0, 0, ())  # as during a snapshot transfer
+    scenario.run("deliver n1 n3 ; tick n1 100ms ; deliver n1 n3 ; deliver n3 n1")
+    scenario.run("deliver n1 n3 1 ; sync n3")
+    assert 1 < scenario.cluster.nodes["n3"].up().log.synced_index < leader.engine.commit_index
+    assert not has_joined(scenario, "n3")
+
+
 def with_a_learner_that_is_storing_that_it_votes() -> RaftScenario:
     scenario = started(1)
     scenario.run("add-member n1 n2 ; stabilize ; add-node n2 members=n1,n2")

@@ -112,13 +112,14 @@ class JoinProtocol:
         """Note the commit index that the current leader sent.
 
         The first one after that leader's answer to this run is the goal of catching up. A goal that
-        moved with each commit would stay ahead of a slow disk for as long as clients write."""
+        moved with each commit would stay ahead of a slow disk for as long as clients write. A
+        leader that holds entries back sends 0 instead of its commit index, which is no goal."""
         if not self._own.votes:
             told_term, told = self._told
             self._told = (term, max(told, commit_index) if term == told_term else commit_index)
             if term != told_term:
                 self._goal = None
-            if self._goal is None and self._engine.leader_id in self._answers:
+            if self._goal is None and commit_index and self._engine.leader_id in self._answers:
                 self._goal = self._told[1]
             self.advance()
 
