@@ -94,7 +94,7 @@ SCENARIOS = {
         ),
         RareState.MINORITY_DOWN,
     ),
-    "moving-goal": Scenario("of steady writes", 1, (Fault(0.0, "slow_join", amount=0.1),), None),
+    "moving-goal": Scenario("keeps up with", 1, (Fault(0.0, "slow_join", amount=0.1),), None),
     "early-promotion": Scenario(
         "before it had stored", 1, (Fault(0.0, "slow_join", amount=2.0),), None
     ),

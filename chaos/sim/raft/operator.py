@@ -18,6 +18,8 @@ from coord.replication.port import AddLearner, MembershipChange, Promote, Remove
 _STEP_S: Final = 0.6  # after which the operator gives up one step of a procedure
 _RETRY_S: Final = 0.02
 _SYNCS_TO_JOIN: Final = 30  # several times as many as a node needs
+_WRITES_TO_JOIN: Final = 150
+_MAX_LAG: Final = 40  # entries; writes pause beyond it, because some plans replicate slowly
 _SHUT_DOWN_SHARE: Final = 0.8  # of the retired nodes; a supervisor keeps restarting the others
 
 
@@ -107,15 +109,17 @@ class Operator:
             return
         name, node = self.subject, stage.replicas[self.subject]
         node.sync_floor_s, node.sync_delay_s = sync_s * 0.9, sync_s
-        limit_s = PROGRESS_S + _SYNCS_TO_JOIN * sync_s
-        deadline = stage.clock.now + limit_s
+        deadline, writes = stage.clock.now + PROGRESS_S + _SYNCS_TO_JOIN * sync_s, 0
         while not self._begin(Promote(name), name):
             if stage.clock.now >= deadline:
-                if not node.takes_part():
-                    raise Violation(f"{name} did not join within {limit_s:g} s of steady writes")
                 break
-            if (leader := stage.leader()) is not None:
+            if writes >= _WRITES_TO_JOIN and not node.takes_part():
+                raise Violation(f"{name} keeps up with steady writes, but does not finish joining")
+            synced = 0 if node.replica is None else node.replica.log.synced_index
+            leader = stage.leader()
+            if leader is not None and stage.ledger.last_index - synced <= _MAX_LAG:
                 stage.probes.write(leader.node_id)
+                writes += 1
             stage.wait(sync_s / 8)
         else:
             stage.kill(node, power_loss=True)
