@@ -85,7 +85,7 @@ def raft_plan(seed: int, *, nodes: int = 3, level: int | None = None) -> SimPlan
     writer = _Writer(Random(f"raft/{seed}/{nodes}"))
     for _ in range(_EPISODES):
         writer.episode()
-    writer.earlier_directory()
+    writer.finale()
     return replace(empty_plan(seed, nodes=nodes, level=level), faults=tuple(writer.faults))
 
 
@@ -112,10 +112,8 @@ class _Writer:
         if self._draws(0.8):
             self._add("serve")
 
-    def earlier_directory(self) -> None:
-        """Sometimes, start a member with the directory of an earlier cluster of the same name."""
-        if self._draws(0.6):
-            return
+    def _earlier_directory(self) -> None:
+        """Start a member with the directory of an earlier cluster of the same name."""
         self._add("serve")
         self._add(self._rng.choice(("add_node", "add_node", "pick")), ANY)
         self._add("earlier_disk", SUBJECT)
@@ -123,6 +121,18 @@ class _Writer:
             self._add("new_disk", FOLLOWER)
         self._add("write", at_s=0.1)
         self._upset()
+
+    def finale(self) -> None:
+        """Sometimes add a member from another cluster, or a change of members that has to finish
+        under adverse conditions."""
+        rng = self._rng
+        if not self._draws(0.6):
+            self._earlier_directory()
+            return
+        if self._draws(0.15):
+            self._add("remove_deposed", amount=rng.randint(0, 20))
+        if self._draws(0.15):
+            self._add("slow_join", amount=rng.choice((0.03, 0.1, 0.3, 2.0)))
 
     def _maintain(self) -> None:
         """Do what an operator does to a healthy cluster, which one node may miss."""

@@ -93,6 +93,7 @@ class Reconfiguration:
         present, engine = self._electorate.membership, self._engine
         leads = engine.leader_id == self._self_id and engine.commit_index >= engine.own_term_index
         return {
+            "term": engine.term,
             "index": present.index,
             "members": encode_members(present.members),
             "committed": leads and present.index <= engine.commit_index,
@@ -118,11 +119,28 @@ class Reconfiguration:
         The removal may also be in its own log, but that entry may be older than a later one that
         added the node again."""
         told = Membership(message["index"], decode_members(message["members"]))
-        is_later = told.index > self._electorate.membership.index
         is_out = message["committed"] and told.find(self._self_id) is None
-        if is_later and is_out and self._context.own_join.votes:
+        term = message.get("term")  # a refusal may lack it
+        if is_out and self._is_current(told.index, term if type(term) is int else 0):
             self._removed_by = told
         self._known.hear(peer_id, told)
+
+    def _is_current(self, index: int, term: int) -> bool:
+        """Return whether the committed list at `index`, which the leader of `term` named as its
+        latest, supersedes every list that this node knows.
+
+        That leader has committed an entry of its own term. So a list of an earlier term that it
+        lacks will never be committed, however high its index is."""
+        own, present = self._context.own_join, self._electorate.membership
+        if not own.votes:
+            # Its log may not have its addition yet, and a silent node waits to be added.
+            is_late = term < self._engine.term or index < self._joining.admitted_by_list
+            if is_late or not own.follows:
+                return False
+        if index > present.index:
+            return True
+        present_term = self._log.term_at(present.index)
+        return index > 0 and present_term is not None and present_term < term
 
     def _check_removed(self) -> None:
         if self._removed_by is not None:
@@ -204,6 +222,12 @@ class Reconfiguration:
                     f"this leader is new and has not heard from {', '.join(awaited)} yet; "
                     "try again",
                 )
+            if awaited := list(filter(self._seems_ready, missing)):
+                refuse(
+                    MembershipRefusal.LEADER_NOT_READY,
+                    f"this leader is waiting for an acknowledgement from {', '.join(awaited)}; "
+                    "try again",
+                )
             refuse(
                 MembershipRefusal.QUORUM_AT_RISK,
                 f"this change would need a quorum of {len(after.voters) // 2 + 1} among "
@@ -212,13 +236,24 @@ class Reconfiguration:
             )
 
     def _could_vote(self, peer_id: str) -> bool:
-        """Return whether the peer has answered lately, and no longer asked to join then.
+        """Return whether the peer is up, and has stored that it votes.
 
-        Silence proves nothing. A node needs a leader to finish joining, so a majority that relies
-        on such a node cannot replace this leader."""
+        A node needs a leader to finish joining, so a majority that relies on such a node cannot
+        replace this leader. A node that is joining begins each connection with a question, so a
+        reply counts only if it came after the last connection ended. A node that has decided to
+        vote asks no more, but stores that decision before it acknowledges further entries."""
+        progress = self._context.account.current()
+        return (
+            self._seems_ready(peer_id)
+            and progress.heard_at[peer_id] != progress.heard_before_loss.get(peer_id)
+            and self._engine.match_index(peer_id) > 0
+        )
+
+    def _seems_ready(self, peer_id: str) -> bool:
+        """Return whether the peer has answered lately, and is not known to be joining."""
         context = self._context
         heard_at = context.account.current().heard_at.get(peer_id)
         if heard_at is None or peer_id not in context.connected:
             return False
         lately = context.now() - heard_at <= context.settings.election.max_s
-        return lately and peer_id not in self._joining.applicants(heard_at)
+        return lately and peer_id not in self._joining.joining_peers()
