@@ -45,6 +45,18 @@ def fixed_window(size: int) -> tuple[tuple[str, int], ...]:
 
 FIXED_WINDOW: Final = fixed_window(4 * 1024 * 1024)
 
+KEEPALIVE: Final = (
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 3_000),
+    # gRPC's HTTP/2 transport waits this long for a ping's reply, by default a minute, whatever the
+    # option above says.
+    ("grpc.http2.ping_timeout_ms", 3_000),
+    # By default, gRPC holds pings back once it has sent two without any data in between.
+    ("grpc.http2.max_pings_without_data", 0),
+)
+"""The options with which a long-lived channel closes a silent connection within 13 s. A node
+accepts a ping every 5 s, also between calls."""
+
 # gRPC resolves a name again after a connection fails, but by default only every 30 s.
 _RESOLVE_AGAIN: Final = ("grpc.dns_min_time_between_resolutions_ms", 1_000)
 _MAX_WAKEUPS: Final = 1_024  # in one turn of the event loop

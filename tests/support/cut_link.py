@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
 from chaos.testbed.proxy import stop_listening
 
@@ -14,6 +14,7 @@ class Link:
 
     def __init__(self, target: str) -> None:
         self.address = ""
+        self.on_data: Callable[[bytes], object] = lambda _: None  # sees both directions
         self._host, _, port = target.rpartition(":")
         self._port = int(port)
         self._whole = asyncio.Event()
@@ -60,6 +61,7 @@ class Link:
         try:
             while data := await source.read(65_536):
                 await self._whole.wait()
+                self.on_data(data)
                 sink.write(data)
                 await sink.drain()
         except OSError:

@@ -78,6 +78,7 @@ export class Connection {
       "grpc.enable_channelz": 0,
       "grpc.max_receive_message_length": 64 << 20,
       "grpc.keepalive_time_ms": 10_000,
+      "grpc.keepalive_timeout_ms": 3_000,
       ...(tls?.serverName ? { "grpc.ssl_target_name_override": tls.serverName } : {}),
     });
     if (token && ca !== null) this.#metadata.set("authorization", `Bearer ${token}`);

@@ -31,7 +31,7 @@ from coord.client.transport.roots import naming_proxy
 from coord.client.transport.stream import MAX_CALL_BYTES, CallStream
 from coord.common import clock
 from coord.common.records import dataclass
-from coord.security.channels import FIXED_WINDOW, aio_channel
+from coord.security.channels import FIXED_WINDOW, KEEPALIVE, aio_channel
 
 Req = TypeVar("Req", bound=Message)
 Rep = TypeVar("Rep", bound=Message)
@@ -50,8 +50,7 @@ OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.enable_retries", 0),  # this client makes retries itself: they keep the sequence
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 500),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 3_000),
+    *KEEPALIVE,
     ("grpc.keepalive_permit_without_calls", 0),
     ("grpc.max_send_message_length", -1),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),

@@ -40,7 +40,7 @@ from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.sliced_calls import SlicedCalls
 from coord.pb import stream_pb2
 from coord.replication.forward_keys import ForwardKeys
-from coord.security.channels import DIRECT, INSECURE, Security, aio_channel
+from coord.security.channels import DIRECT, INSECURE, KEEPALIVE, Security, aio_channel
 
 _ELSEWHERE: Final = {
     ServiceReason.NOT_LEADER,
@@ -78,9 +78,10 @@ _OPTIONS: Final = (
     ("grpc.max_reconnect_backoff_ms", 1_000),
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),  # so that a replaced channel starts without back-off
-    # A node that has moved may leave a connection behind that is open but silent.
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 3_000),
+    # A node that has moved may leave a connection behind that is open but silent. Calls with
+    # short deadlines may all end before a ping is due, so pings continue between calls.
+    *KEEPALIVE,
+    ("grpc.keepalive_permit_without_calls", 1),
     *DIRECT,
 )
 # After a failed DNS lookup, gRPC backs off for up to two minutes, and no option shortens that.
