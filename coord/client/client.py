@@ -153,7 +153,7 @@ class Client:
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """The addresses of all known nodes, starting with the configured ones."""
+        """The addresses of all known nodes of the cluster, starting with the configured ones."""
         return self._discovery.addresses
 
     @property

@@ -110,7 +110,7 @@ class NodeStatusRequest(_message.Message):
     def __init__(self, brief: _Optional[bool] = ..., after_term: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch", "member_addresses", "sessions")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch", "history_id", "member_addresses", "sessions")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,7 @@ class NodeStatusResponse(_message.Message):
     RESTORED_REVISION_FIELD_NUMBER: _ClassVar[int]
     RESTORED_STATE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
@@ -151,9 +152,10 @@ class NodeStatusResponse(_message.Message):
     restored_revision: int
     restored_state_unix_ms: int
     epoch: str
+    history_id: str
     member_addresses: _containers.RepeatedScalarFieldContainer[str]
     sessions: int
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: _Optional[bool] = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: _Optional[bool] = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ..., sessions: _Optional[int] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: _Optional[bool] = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: _Optional[bool] = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ..., history_id: _Optional[str] = ..., member_addresses: _Optional[_Iterable[str]] = ..., sessions: _Optional[int] = ...) -> None: ...
 
 class ResumeClusterRequest(_message.Message):
     __slots__ = ("header",)

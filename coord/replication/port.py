@@ -287,6 +287,7 @@ class ReplicaStatus:
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
     blocked: tuple[str, ...] = ()  # connected peers whose client port this node cannot reach
     epoch: str = ""  # see `coord.replication.epoch`
+    history_id: str = ""  # the hash of the founders; empty until this node votes
     # The state may lack entries that were committed before this node started or, on a leader,
     # before it was elected. No callback reports the end of this.
     catching_up: bool = False

@@ -48,6 +48,7 @@ _CODES: Final[dict[str, int]] = {
     "ABORTED": 10,
     "OUT_OF_RANGE": 11,
     "CLIENT_CLOSED": 14,
+    "MIXED_CLUSTERS": 14,
     "UNAVAILABLE": 14,
     "UNREACHABLE": 14,
     **{

@@ -105,6 +105,7 @@ async def doctor(
 
 
 async def _collect(client: Client, cli: Remote) -> Evidence:
+    client._discovery.tolerates_mixed_clusters = True  # it examines the first, and only reads
     status = await client.cluster.status()
     credentials = cli.origin.read()
     diagnosing = asyncio.ensure_future(_or_missing(client.cluster.diagnose()))

@@ -140,7 +140,7 @@ class Client(BlockingClient):
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """The addresses of all known nodes, starting with the configured ones."""
+        """The addresses of all known nodes of the cluster, starting with the configured ones."""
         return self._inner.endpoints
 
     @property

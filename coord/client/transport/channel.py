@@ -44,6 +44,7 @@ CONNECT_MS = 1_000
 _RESOLVE_AGAIN_AFTER_S = 2.0  # longer than a connection attempt
 _DISCONNECTED = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
 _CONNECT_MS_KEY = "grpc.min_reconnect_backoff_ms"  # in fact the time-out of a connection attempt
+_STATUS_PATHS = {f"/coord.v1.Cluster/{name}" for name in ("NodeStatus", "Status", "Diagnose")}
 
 OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.use_local_subchannel_pool", 1),
@@ -79,7 +80,8 @@ class ClientMethod(Generic[Req, Rep]):
 class Connection:
     """The calls to one `host:port`. `failures` counts the attempts in a row that got no answer from
     the node. `patience` is for a node that may be slow. `access` says how the connection is secured
-    (default: not at all)."""
+    (default: not at all). While `barred` is set, calls fail with that error without being sent,
+    except those that ask for a status."""
 
     def __init__(
         self,
@@ -89,6 +91,7 @@ class Connection:
     ) -> None:
         self.address = address
         self.failures = 0
+        self.barred: CoordError | None = None
         self.heard_at_s = -math.inf  # the last response of any kind
         self.served_at_s = -math.inf  # the last response to anything but a probe
         self.patience = Patience()
@@ -118,6 +121,11 @@ class Connection:
         return self._stream is not None and self._stream.broken_at_s is not None
 
     @property
+    def was_interrupted(self) -> bool:
+        """True if the call stream has ended, so that the next call may reach another process."""
+        return self._stream is not None and not self._stream.usable
+
+    @property
     def broken_for_s(self) -> float:
         """How long `is_broken` has been true."""
         since_s = None if self._stream is None else self._stream.broken_at_s
@@ -139,6 +147,8 @@ class Connection:
         """Make one attempt, which takes at most `timeout_s`. Raises CoordError, or CancelledError
         when the caller itself is cancelled; the outcome is unknown then. `on_trailing` is given the
         trailing metadata of an answer; such a call travels alone."""
+        if self.barred is not None and method.path not in _STATUS_PATHS:
+            raise self.barred.copy()
         access, raw = self._access, request.SerializeToString()
         version = access.version
         try:
@@ -229,6 +239,10 @@ class Connection:
             self.patience.raise_it()
             self._retire()
 
+    def reconnect(self) -> None:
+        """Make the next call use a new channel. Calls in progress finish on the old one."""
+        self._retire()
+
     def stop_reconnecting(self) -> None:
         """Drop a channel that cannot connect, which gRPC would retry forever. The next call makes
         a new one."""
@@ -253,6 +267,8 @@ class Connection:
     async def open_stream(self, path: str, timeout_s: float, metadata: Metadata = ()) -> Any:
         """Open a stream of messages as bytes, in both directions. It lives as long as the
         connection. Raises CoordError."""
+        if self.barred is not None:
+            raise self.barred.copy()
         if not self._access.settled:
             await self._access.prepare(self.address, timeout_s)
         self._resolve_again()

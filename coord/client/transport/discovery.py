@@ -5,7 +5,11 @@ The client asks all known nodes for their own view (NodeStatus) at first use, wh
 when a reply comes from another node than the one that was called. The responses also name members
 that were not configured. While its calls succeed, the client asks only the node that it is using,
 every few seconds, whether members have been added. The client prefers only nodes that it has
-reached itself, and never uses a learned node that turns out to belong to another cluster.
+reached itself.
+
+A client uses one cluster (`coord.client.transport.identity`). Once a node names a leader, the other
+endpoints get a moment to answer. If they reveal a second cluster with a leader, all calls fail.
+Otherwise the client keeps that cluster, and bars the *foreign* nodes, which belong to any other.
 
 Each node has at most one probe in flight. The search does not wait long for it, but still uses a
 late response, so a slower node gets fewer probes.
@@ -23,17 +27,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import logging
 import math
 import random
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Coroutine, Iterable
+from typing import Any
 
 from google.protobuf.message import Message
 
+from coord.client.transport import identity
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.elections import ELECTION_WAIT_S, ElectionWatch, SuccessorPolls
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
+from coord.client.transport.identity import Identity, clusters_of, identity_of
 from coord.client.transport.liveness import NODE_STATUS, STREAMED_STATUS, Liveness
 from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
 from coord.common import clock
@@ -52,17 +60,26 @@ SUSPECT_MAX_S = 1.0
 _LATELY_S = 10.0
 _SEARCH_AGAIN_S = 30.0
 _ASK_MEMBERS_EVERY_S = 5.0
-_MIXED_CLUSTERS = (
-    "the endpoints %s and %s belong to different clusters (%r and %r), so requests may go to"
-    " either. List the nodes of only one cluster"
-)
+COMPARE_WAIT_S = 0.25  # for the other endpoints, once one has named a leader
+_COMPARE_PARTS = 5  # so that the wait stretches while the client's own event loop is late
 
 
 class Discovery:
-    """The known nodes, and the one to use. It is bound to the event loop of its first call."""
+    """The known nodes, and the one to use. It is bound to the event loop of its first call.
+
+    With `tolerates_mixed_clusters`, it takes the first of several clusters instead of failing."""
 
     def __init__(self, endpoints: Iterable[str], access: Access | None = None) -> None:
         self.access = access or Access()
+        self.tolerates_mixed_clusters = False
+        self._own: Identity | None = None  # until a node has named a leader
+        self._mixed: CoordError | None = None  # final
+        # By address: the node's last status, and the cluster that it does not match.
+        self._foreign: dict[str, tuple[pb.NodeStatusResponse, Identity]] = {}
+        self._comparing: asyncio.Task[None] | None = None
+        self._has_asked_endpoints = False
+        self._recheck: asyncio.Task[None] | None = None
+        self._last_probe_s = 0.0
         self._connections: dict[str, Connection] = {}
         self._suspect_until: dict[str, float] = {}
         self._node_ids: dict[str, str] = {}  # address -> node id, of nodes that answered
@@ -72,10 +89,10 @@ class Discovery:
         self._leader_term = 0
         self._refresh: asyncio.Task[None] | None = None
         self._looked = asyncio.Event()  # once; calls wait for it
+        self._has_looked = False  # the same, but cheaper to read
         self._members_known = False
         self._ask_members_at_s = math.inf  # until a node has listed them in its status
         self._asking_members: asyncio.Task[None] | None = None
-        self._has_mixed_clusters = False
         self._refresh_again = False
         self._probes: dict[str, asyncio.Task[bool]] = {}  # the latest, by address
         self._statuses: dict[str, pb.NodeStatusResponse] = {}  # if the last probe succeeded
@@ -90,11 +107,14 @@ class Discovery:
             self.learn(endpoint)
         if not self._connections:
             raise ValueError("at least one endpoint is needed (host:port)")
+        self._endpoints = tuple(self._connections)
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """All known nodes, the configured ones first."""
-        return tuple(self._connections)
+        """All known nodes, the configured ones first. Foreign ones are omitted, unless there are no
+        others."""
+        own = tuple(address for address in self._connections if address not in self._foreign)
+        return own or tuple(self._connections)
 
     @property
     def leader_address(self) -> str | None:
@@ -129,6 +149,7 @@ class Discovery:
         address = address.strip()
         if address and address not in self._connections:
             self._connections[address] = Connection(address, access=self.access)
+            self._connections[address].barred = self._mixed
 
     def connection(self, address: str) -> Connection:
         self.learn(address)
@@ -147,21 +168,59 @@ class Discovery:
                     self.failed(leader)
             if self._elections.pending is not None:
                 await asyncio.wait({self._elections.pending}, timeout=timeout_s / 2)
-        elif self._leader is None and self._current is None and self._looked.is_set():
-            await self._find_any(min(PROBE_WAIT_S, timeout_s / 2))
-        if self._looked.is_set():
+        else:
+            used = None if self._own is None else self._current
+            if used and self._recheck is None and self._connections[used].was_interrupted:
+                self._recheck = _spawn(self._check_again(used))
+            if self._recheck is not None:
+                await asyncio.wait({self._recheck}, timeout=timeout_s / 2)
+            if self._leader is None and self._current is None and self._looked.is_set():
+                await self._find_any(min(PROBE_WAIT_S, timeout_s / 2))
+        if self._has_looked and self._comparing is None:
             return
-        self.refresh_soon()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(min(timeout_s, max(PROBE_WAIT_S, timeout_s / 2))):
-                await self._looked.wait()
-        self._looked.set()
+        end_s = clock.now_s() + timeout_s
+        if not self._looked.is_set():
+            self.refresh_soon()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(timeout_s, max(PROBE_WAIT_S, timeout_s / 2))):
+                    await self._looked.wait()
+            self._looked.set()
+        self._has_looked = True
+        await self._await_choice((end_s - clock.now_s()) / 2)
+
+    async def compare_endpoints(self, timeout_s: float) -> None:
+        """Wait until the endpoints have been compared, for a read that needs no leader."""
+        if self._own is not None or len(self._endpoints) == 1 or self.access.is_nobody:
+            return
+        end_s = clock.now_s() + timeout_s / 2
+        if not self._has_asked_endpoints:
+            await self._find_any(min(PROBE_WAIT_S, timeout_s / 4))
+            self._has_asked_endpoints = True
+        await self._await_choice(end_s - clock.now_s())
+
+    async def _await_choice(self, timeout_s: float) -> None:
+        """Wait for a comparison in progress. A call with little time cuts it short."""
+        if self._comparing is not None and self._own is None:
+            await asyncio.wait({self._comparing}, timeout=timeout_s)
+            self._choose_cluster()
+
+    async def _check_again(self, address: str) -> None:
+        """Probe a node before calls reconnect to it, because another cluster may have its address
+        by now. If so, the same may be true of the others."""
+        await asyncio.wait({self._probing(address)}, timeout=PROBE_WAIT_S)
+        if address in self._foreign:
+            await asyncio.wait(list(map(self._probing, self._connections)), timeout=PROBE_WAIT_S)
+            self.refresh_soon()
+        elif not self._connections[address].is_connected:
+            self.failed(self._connections[address])
+        self._recheck = None
 
     async def _find_any(self, timeout_s: float) -> None:
         """Probe all nodes concurrently, because a call would try them one after another."""
-        if len(self._connections) == 1 or self.access.is_nobody or self._usable():
+        has_choice = len(self._connections) > 1 or self._own is not None
+        if not has_choice or self.access.is_nobody or self._usable():
             return
-        probes = {self._probing(address) for address in self.addresses}
+        probes = {self._probing(address) for address in self._connections}
         end_s = clock.now_s() + timeout_s
         while probes and not self._usable() and (left_s := end_s - clock.now_s()) > 0:
             _, probes = await asyncio.wait(
@@ -184,13 +243,14 @@ class Discovery:
     def _candidates(self) -> list[str]:
         """Return the usable nodes in the order given, or all nodes if none is usable."""
         usable = self._usable()
-        return [a for a, one in self._connections.items() if one in usable or not usable]
+        return [a for a in self.addresses if self._connections[a] in usable or not usable]
 
     def nearest(self, passed_over: Collection[str]) -> Connection | None:
         """Return the first endpoint, in the order given, that is neither under suspicion nor passed
         over. If there is none, return one that is only under suspicion."""
         now = clock.now_s()
-        left = [address for address in self._connections if address not in passed_over]
+        addresses = self.addresses if self._foreign else self._connections
+        left = [address for address in addresses if address not in passed_over]
         good = [address for address in left if self._suspect_until.get(address, 0.0) <= now]
         address = next(iter(good or left), None)
         return None if address is None else self._connections[address]
@@ -271,13 +331,13 @@ class Discovery:
         # The last reply may have created a task just now. Under a tracer that wraps coroutines,
         # cancelling it before its first step warns that it was never awaited.
         await asyncio.sleep(0)
-        for task in filter(None, (self._refresh, self._asking_members)):
-            task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await task
+        await _cancel(self._recheck)  # first, because it may start a search
+        await _cancel(self._refresh)
+        await _cancel(self._asking_members)
         for probe in self._probes.values():
             probe.cancel()
         await asyncio.gather(*self._probes.values(), return_exceptions=True)
+        await _cancel(self._comparing)  # last, because any probe may start it
         await asyncio.gather(*(c.close() for c in self._connections.values()))
 
     async def _look_around(self) -> None:
@@ -319,14 +379,13 @@ class Discovery:
             for address, status in self._statuses.items()
             if (connection := self._connections[address]).is_connected
             and not connection.is_broken  # gRPC updates a channel's state later
-            and self._suspect_until.get(address) != math.inf
         }
 
     def _choose_follower(self) -> tuple[Connection | None, int]:
         """Prepare for the next election. Return a follower that can announce it, and the current
         term."""
         usable, leader_id = self._usable(), self._node_ids.get(self._leader or "")
-        if len(usable) < len(self._connections) and clock.now_s() > self._search_again_at_s:
+        if len(usable) < len(self.addresses) and clock.now_s() > self._search_again_at_s:
             self.refresh_soon()  # a node may have returned
         followers = [one for one, status in usable.items() if status.member.id != leader_id]
         for follower in followers:
@@ -337,7 +396,7 @@ class Discovery:
         former, term = self._leader, self._leader_term
         follower.answered(probe=True)
         self._take_status(follower.address, status)
-        if status.member.term <= term or not status.leader:
+        if status.member.term <= term or not status.leader or follower.address in self._foreign:
             return
         self._leader = None
         for connection, known in self._usable().items():
@@ -361,7 +420,7 @@ class Discovery:
             return
         for address, node in self._connections.items():
             known = self._statuses.get(address)
-            if node is not late and self._suspect_until.get(address) != math.inf:
+            if node is not late and address not in self._foreign:
                 seen = known.member.term if known and known.leader else 0  # after a reelection
                 self._successors.ask(node, late, max(self._leader_term, seen))
 
@@ -376,7 +435,7 @@ class Discovery:
             await self.liveness.release(former)
 
     async def _probe_all(self) -> None:
-        probes = {self._probing(address) for address in self.addresses}
+        probes = {self._probing(address) for address in self._connections}
         began_s = clock.now_s()
         while probes and self._leader is None:
             done, probes = await asyncio.wait(
@@ -430,27 +489,31 @@ class Discovery:
         # Only a unary call learns why a connection cannot be made.
         method = STREAMED_STATUS if address in self._statuses else NODE_STATUS
         began_s = clock.now_s()
+        request = pb.NodeStatusRequest(brief=address not in self._foreign)  # see `identity`
         try:
-            reply = await connection.call(method, pb.NodeStatusRequest(brief=True), PROBE_TIMEOUT_S)
+            reply = await connection.call(method, request, PROBE_TIMEOUT_S)
         except CoordError as error:
-            self._statuses.pop(address, None)
+            if self._statuses.pop(address, None) is not None and self._own is None:
+                self._bar()
             if self._leader == address:
                 self._lose_leader(is_gone=connection.is_broken)
             if isinstance(error, UnauthenticatedError):
                 self._suspect_until[address] = clock.now_s() + SUSPECT_MAX_S
             return isinstance(error, DeadlineError)
+        self._last_probe_s = clock.now_s() - began_s
         connection.answered(probe=True)
-        connection.patience.probed(clock.now_s() - began_s)
+        connection.patience.probed(self._last_probe_s)
         self._take_status(address, reply)
+        if address in self._foreign:
+            # gRPC neither resolves a name again nor passes a load balancer while it is connected.
+            connection.reconnect()
         return False
 
     def _take_status(self, address: str, status: pb.NodeStatusResponse) -> None:
-        if self._clusters.get(address, status.cluster_id) != status.cluster_id:
-            self._suspect_until[address] = math.inf
+        if not self._admit(address, status):
             return
         self._suspect_until.pop(address, None)
         self._statuses[address] = status
-        self._warn_of_mixed_clusters(address, status.cluster_id)
         self._node_ids[address] = status.member.id
         if status.member.role == "leader" and status.member.term >= self._leader_term:
             self._leader, self._leader_term = address, status.member.term
@@ -458,13 +521,109 @@ class Discovery:
         elif self._leader == address:
             self._leader = None
         self.count_sessions(status.sessions)
+        if self._own is not None:
+            return
+        self._bar()
+        if status.leader and len(self._endpoints) == 1:
+            self._choose_cluster()
+        elif status.leader and self._comparing is None:
+            self._comparing = _spawn(self._compare())
 
-    def _warn_of_mixed_clusters(self, address: str, cluster_id: str) -> None:
-        for other, known in self._statuses.items():
-            if known.cluster_id != cluster_id and not self._has_mixed_clusters:
-                self._has_mixed_clusters = True
-                log = logging.getLogger("coord")
-                log.warning(_MIXED_CLUSTERS, other, address, known.cluster_id, cluster_id)
+    def _admit(self, address: str, status: pb.NodeStatusResponse) -> bool:
+        """Return whether a node may belong to this client's cluster. If not, bar it."""
+        found, own = identity_of(status), self._own
+        if own is None:  # a learned node must at least have the name of the node that named it
+            own = Identity(self._clusters.get(address, found.name), None, "")
+        if not own.differs_from(found):
+            if self._own is not None and status.member.role == "leader":
+                self._own = own.completed_by(found)
+            if self._foreign.pop(address, None) is not None:
+                self._bar()
+            return True
+        self._statuses.pop(address, None)
+        if self._leader == address:
+            self._leader = None
+        if self._current == address:
+            self._current = None
+        is_new, self._foreign[address] = address not in self._foreign, (status, own)
+        if status.leader and self._is_replaced_by(address, found):
+            self._use_cluster(found)
+            return False  # its status has been taken already
+        self._bar()
+        may_be_restoring = found.name == own.name and (
+            address in self._node_ids or not status.leader
+        )
+        if is_new and self._mixed is None and not may_be_restoring:
+            logging.getLogger("coord").warning("%s", identity.other_cluster(address, found, own))
+        return False
+
+    def _is_replaced_by(self, address: str, found: Identity) -> bool:
+        """Return whether the cluster that has a leader at this address has taken the place of the
+        client's own: by a restore, or by being founded again at the same addresses."""
+        own, left = self._own, self._usable().values()
+        if own is None or own.name != found.name or any(status.leader for status in left):
+            return False
+        took_address = address in self._node_ids
+        if found.is_restored_after(own):
+            return took_address or not left
+        return took_address and not left
+
+    async def _compare(self) -> None:
+        """Give the other endpoints a moment to answer, and then choose the cluster."""
+        wait_s = max(COMPARE_WAIT_S, min(self._last_probe_s, PROBE_WAIT_S))
+        probes = {self._probes[one] for one in self._endpoints if one in self._probes}
+        for _ in range(_COMPARE_PARTS):
+            if probes := {probe for probe in probes if not probe.done()}:
+                await asyncio.wait(probes, timeout=wait_s / _COMPARE_PARTS)
+        if addresses := identity.needing_full_status(self._statuses):
+            full = await asyncio.gather(*map(self._full_status, addresses))
+            for address, status in zip(addresses, full, strict=True):
+                if status is not None and self._own is None:
+                    self._take_status(address, status)
+        self._choose_cluster()
+        self._comparing = None
+
+    async def _full_status(self, address: str) -> pb.NodeStatusResponse | None:
+        with contextlib.suppress(CoordError):
+            request = pb.NodeStatusRequest()
+            return await self._connections[address].call(NODE_STATUS, request, PROBE_WAIT_S)
+        return None
+
+    def _choose_cluster(self) -> None:
+        """Keep the first cluster that has a leader, if there is one and none is chosen yet."""
+        known = self._statuses
+        led = {one: known[one] for one in self._connections if one in known and known[one].leader}
+        if self._own is not None or not led:
+            return
+        configured = clusters_of({one: led[one] for one in self._endpoints if one in led})
+        if len(configured) > 1 and not self.tolerates_mixed_clusters:
+            self._mixed = identity.mixed_clusters(configured)
+        self._use_cluster(next(iter(configured or clusters_of(led))))
+
+    def _use_cluster(self, own: Identity) -> None:
+        """Make this the client's cluster, and sort all known nodes again."""
+        self._own = own
+        statuses = self._statuses | {one: status for one, (status, _) in self._foreign.items()}
+        others = {one for one in statuses if own.differs_from(identity_of(statuses[one]))}
+        if others or self._foreign:
+            self._leader, self._leader_term, self._members_known = None, 0, False
+            self._statuses = {}
+            for address in others:
+                self._node_ids.pop(address, None)
+            for address in sorted(statuses, key=others.__contains__):
+                self._take_status(address, statuses[address])
+        self._bar()
+
+    def _bar(self) -> None:
+        """Set the error, if any, with which the calls to each node fail."""
+        for_all: CoordError | None = self._mixed
+        if self._own is None and len(clusters := clusters_of(self._statuses)) > 1:
+            for_all = identity.none_has_a_leader(clusters)
+        for address, connection in self._connections.items():
+            connection.barred = for_all
+            if for_all is None and address in self._foreign:
+                status, own = self._foreign[address]
+                connection.barred = identity.other_cluster(address, identity_of(status), own)
 
     async def _learn_members(self) -> None:
         newest_first = sorted(self._statuses.items(), key=lambda one: -one[1].member.applied_index)
@@ -492,7 +651,8 @@ class Discovery:
         with contextlib.suppress(CoordError):
             request = pb.NodeStatusRequest(brief=True)
             status = await connection.call(STREAMED_STATUS, request, PROBE_TIMEOUT_S)
-            await self._add_members(status.member_addresses, status.cluster_id)
+            if self._admit(connection.address, status):
+                await self._add_members(status.member_addresses, status.cluster_id)
         self._ask_members_later()
 
     def _ask_members_later(self) -> None:
@@ -502,3 +662,15 @@ class Discovery:
         """Status is expensive, because the node calls every other member."""
         reply = await self._connections[address].call(STATUS, pb.StatusRequest(), PROBE_WAIT_S)
         return [member.address for member in reply.members]
+
+
+def _spawn(job: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """The empty context keeps the task from counting as a branch of a calling handler."""
+    return contextvars.Context().run(asyncio.create_task, job)
+
+
+async def _cancel(task: asyncio.Task[None] | None) -> None:
+    if task is not None:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task

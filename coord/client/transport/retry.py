@@ -235,6 +235,7 @@ class Caller:
         deadline = attempts.deadline
         passed_over: set[str] = set()
         refusal: TooStaleError | None = None
+        await self.discovery.compare_endpoints(deadline.remaining_s)
         while True:
             attempts.check_time()
             connection = self.discovery.nearest(passed_over)

@@ -52,6 +52,7 @@ def status_of(
         blocked=tuple(replica.vitals.blocked_peers()),
         alarms=alarms_of(replica),
         epoch=replica.own_join.stored.epoch,
+        history_id=replica.own_run.founders_hash,
         catching_up=replica.catch_up.is_under_way,
         awaited=replica.first_contact.awaited,
     )

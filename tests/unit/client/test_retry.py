@@ -228,12 +228,13 @@ async def test_an_old_refusal_is_not_reported_after_a_whole_attempt_without_an_a
 
 
 @on_virtual_time
-async def test_a_mute_endpoint_does_not_delay_the_first_call() -> None:
+async def test_a_mute_endpoint_delays_only_the_first_call_and_only_briefly() -> None:
     async with fake_cluster(2) as (leader, mute), client_of([mute, leader]) as client:
         mute.mute = True
         started = now_s()
         await client.kv.put("k", "v")
-        assert now_s() == started
+        await client.kv.put("k", "v")
+        assert now_s() - started == pytest.approx(0.25)
 
 
 @on_virtual_time

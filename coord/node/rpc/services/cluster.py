@@ -154,6 +154,8 @@ class ClusterService(Part):
                 applied_index=status.applied_index,
             ),
             leader=status.leader_id or "",
+            epoch=status.epoch,
+            history_id=status.history_id,
             member_addresses=[one.client_address for one in status.members],
             sessions=len(backend.state.sessions),
         )
@@ -199,6 +201,7 @@ class ClusterService(Part):
             restored_revision=restored_revision,
             restored_state_unix_ms=restored_wall_ms,
             epoch=status.epoch,
+            history_id=status.history_id,
             sessions=len(backend.state.sessions),
             member_addresses=[one.client_address for one in status.members],
         )

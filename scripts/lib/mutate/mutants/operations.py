@@ -34,7 +34,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "a-client-calls-nodes-that-have-moved",
         "coord/client/transport/discovery.py",
-        "if one in usable or not usable]",
+        "if self._connections[a] in usable or not usable]",
         "]",
         "tests/unit/client/test_moved_nodes.py",
     ),
