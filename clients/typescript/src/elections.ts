@@ -19,6 +19,7 @@ export class SuccessorPolls {
     private readonly addresses: string[],
     private readonly term: bigint,
     private readonly open: (address: string) => Connection,
+    private readonly isOwnCluster: (status: pb.NodeStatusResponse) => boolean,
     private readonly onElected: (leader: Connection, term: bigint) => void,
   ) {}
 
@@ -50,8 +51,9 @@ export class SuccessorPolls {
     const method = pb.Cluster.method.nodeStatus;
     for (let afterTerm = this.term; ;) {
       const request = pb.encode(method.input, { brief: true, afterTerm, waitMs: BigInt(POLL_MS) });
-      const { member, leader } = pb.decode(method.output, await connection.call(pb.pathOf(method), request, POLL_MS));
-      if (this.#isClosed || !leader || !member || member.term <= afterTerm) return;
+      const status = pb.decode(method.output, await connection.call(pb.pathOf(method), request, POLL_MS));
+      const { member, leader } = status;
+      if (this.#isClosed || !this.isOwnCluster(status) || !leader || !member || member.term <= afterTerm) return;
       if (member.role === "leader") {
         this.#polls.delete(address);
         this.close();

@@ -7,7 +7,7 @@ export class CoordError extends Error {
   override name = "CoordError";
 
   constructor(
-    /** A name from proto/coord/v1/errors.proto without its prefix, or `UNREACHABLE`. */
+    /** A name from proto/coord/v1/errors.proto without its prefix, `UNREACHABLE` or `MIXED_CLUSTERS`. */
     readonly reason: string,
     message: string,
     readonly metadata: Readonly<Record<string, string>> = {},

@@ -5,7 +5,7 @@ import { type DescMethod, create, fromBinary, toBinary } from "@bufbuild/protobu
 
 export { Auth } from "./gen/coord/v1/auth_pb.js";
 export { Blobs } from "./gen/coord/v1/blob_pb.js";
-export { Cluster } from "./gen/coord/v1/cluster_pb.js";
+export { Cluster, type NodeStatusResponse } from "./gen/coord/v1/cluster_pb.js";
 export * from "./gen/coord/v1/errors_pb.js";
 export { Fences } from "./gen/coord/v1/fence_pb.js";
 export { History } from "./gen/coord/v1/history_pb.js";

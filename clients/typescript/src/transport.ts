@@ -1,6 +1,7 @@
 /** Finds the leader, and retries requests until they are answered. */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { OwnCluster } from "./clusters.js";
 import { Connection, learnRoots } from "./connection.js";
 import { type Access, fingerprintIn } from "./credentials.js";
 import { SuccessorPolls } from "./elections.js";
@@ -12,6 +13,8 @@ import { staysAwake, within } from "./scope.js";
 const OTHER_NODE = ["UNREACHABLE", "NO_LEADER", "NOT_LEADER", "SHUTTING_DOWN", "WRITES_BLOCKED"];
 const RETRYABLE = [...OTHER_NODE, "BUSY", "DISK_FULL", "LOG_TOO_LARGE", "OUTCOME_UNKNOWN", "DEADLINE"];
 const LEADER_GRACE_MS = 200;
+const COMPARE_WAIT_MS = 250; // for the other endpoints, before the client chooses its cluster
+const REPLACE_WAIT_MS = 1_000; // for the nodes of its cluster, before it considers them gone
 const LATE_AFTER_MS = 200; // less than an election takes
 
 export function isRetryable(error: unknown): boolean {
@@ -33,6 +36,8 @@ export class Transport {
   #current: Connection | undefined;
   #successors: SuccessorPolls | undefined;
   #connecting: Promise<Connection> | undefined;
+  readonly #cluster = new OwnCluster();
+  #hasCluster = false;
   #roots: string;
   #isClosed = false;
   /** Called for every failed attempt that is retried. */
@@ -106,6 +111,7 @@ export class Transport {
       this.access.endpoints.filter((address) => address !== connection.address),
       term,
       (address) => this.#open(address),
+      (status) => this.#cluster.includes(status),
       (successor, laterTerm) => {
         this.#use(successor, laterTerm);
         connection.close(); // its calls are retried
@@ -121,26 +127,47 @@ export class Transport {
   /** Asks all nodes concurrently. The leader is preferred, but a follower forwards requests to it. */
   async #choose(): Promise<Connection> {
     this.#successors?.close();
+    this.#cluster.checkIsOne();
     const opened: Connection[] = [];
     let isDecided = false;
-    const probe = async (address: string) => {
+    const answers = new Map<string, pb.NodeStatusResponse>();
+    const ask = async (address: string) => {
       if (fingerprintIn(this.access.token) && !this.access.tls?.ca) {
         this.#roots = await learnRoots(address, this.access, this.#roots, this.patienceMs);
       }
       if (isDecided) throw new CoordError("CLOSED", "another node was chosen");
       const connection = this.#open(address);
       opened.push(connection);
-      const { member, leader } = await connection.unary(pb.Cluster.method.nodeStatus, {});
+      const status = await connection.unary(pb.Cluster.method.nodeStatus, {});
+      answers.set(address, status);
+      return { connection, status };
+    };
+    const asked = this.access.endpoints.map(ask);
+    const probe = async (asking: (typeof asked)[number]) => {
+      const { connection, status } = await asking;
+      const { member, leader } = status;
+      if (!this.#cluster.includes(status)) {
+        const waitMs = this.#hasCluster ? REPLACE_WAIT_MS : COMPARE_WAIT_MS;
+        await Promise.race([Promise.allSettled(asked), sleep(waitMs, undefined, { ref: false })]);
+      }
+      // The only endpoint of a new client needs no comparison, and explains best why it has no leader.
+      if (leader || this.#hasCluster || asked.length > 1) {
+        this.#cluster.admit(connection.address, status, answers);
+        this.#hasCluster = true;
+      }
       if (member?.role !== "leader" && this.access.endpoints.length > 1) {
         await sleep(leader ? LEADER_GRACE_MS : 2 * LEADER_GRACE_MS);
       }
       return { connection, term: member?.term ?? 0n };
     };
     try {
-      const { connection, term } = await Promise.any(this.access.endpoints.map(probe));
+      const { connection, term } = await Promise.any(asked.map(probe));
       return this.#use(connection, term);
     } catch (error) {
       const errors = (error as AggregateError).errors as Error[];
+      this.#cluster.checkIsOne();
+      const leaderless = errors.find((one) => one instanceof CoordError && one.reason === "NO_LEADER");
+      if (leaderless) throw leaderless;
       if (!errors.some(isRetryable)) throw errors[0] as Error;
       const reasons = this.access.endpoints.map((address, index) => {
         const proxy = proxyFor(address);
