@@ -63,6 +63,7 @@ class FakeClient:
         self._core = SimpleNamespace(caller=_Group(self, "caller"), deadline=lambda _: None)
         self._core.read = _Group(self, "core").read
         self._core.timeout_ms = 10_000
+        self._discovery = SimpleNamespace()
         self.made: list[tuple[str, dict[str, Any]]] = []
 
     def __call__(self, endpoints: str, **settings: Any) -> FakeClient:

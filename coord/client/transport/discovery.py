@@ -7,9 +7,9 @@ that were not configured. While its calls succeed, the client asks only the node
 every few seconds, whether members have been added. The client prefers only nodes that it has
 reached itself.
 
-A client uses one cluster (`coord.client.transport.identity`). Once a node names a leader, the other
-endpoints get a moment to answer. If they reveal a second cluster with a leader, all calls fail.
-Otherwise the client keeps that cluster, and bars the *foreign* nodes, which belong to any other.
+A client uses one cluster (`coord.client.transport.clusters.identity`). Once a node names a leader,
+the other endpoints get a moment to answer. If they reveal a second cluster with a leader, all calls
+fail. Otherwise the client keeps that cluster, and bars the *foreign* nodes, which belong to others.
 
 Each node has at most one probe in flight. The search does not wait long for it, but still uses a
 late response, so a slower node gets fewer probes.
@@ -36,12 +36,12 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from coord.client.transport import identity
 from coord.client.transport.access import Access
 from coord.client.transport.channel import ClientMethod, Connection
+from coord.client.transport.clusters import identity
+from coord.client.transport.clusters.identity import Identity, clusters_of, identity_of
 from coord.client.transport.elections import ELECTION_WAIT_S, ElectionWatch, SuccessorPolls
 from coord.client.transport.errors import CoordError, DeadlineError, UnauthenticatedError
-from coord.client.transport.identity import Identity, clusters_of, identity_of
 from coord.client.transport.liveness import NODE_STATUS, STREAMED_STATUS, Liveness
 from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
 from coord.common import clock

@@ -1,0 +1,1 @@
+"""How a client distinguishes clusters."""
