@@ -163,6 +163,8 @@ class ClusterService(Part):
                 applied_index=status.applied_index,
             ),
             leader=status.leader_id or "",
+            epoch=status.epoch,
+            history_id=status.history_id,
             member_addresses=[one.client_address for one in status.members],
             sessions=len(backend.state.sessions),
         )
