@@ -97,8 +97,17 @@ services:
     <<: *container
     build: {context: .., dockerfile: deploy/Containerfile}
     pull_policy: build
-    command: coord init --dir /etc/coord/cluster --nodes n1=n1,n2=n2,n3=n3
-    volumes: ["config:/etc/coord"]
+    # Moves n1's permission to found the cluster to its volume, so that it is lost with that volume.
+    command:
+      - sh
+      - -ec
+      - |
+        coord init --dir /etc/coord/cluster --nodes n1=n1,n2=n2,n3=n3
+        if [ -d /etc/coord/cluster/n1/data ]; then
+          [ -e /var/lib/coord/data/IDENTITY ] || coord bootstrap --data-dir /var/lib/coord/data
+          rm -r /etc/coord/cluster/n1/data
+        fi
+    volumes: ["config:/etc/coord", "n1:/var/lib/coord"]
 
   node-files:
     <<: *distributor

@@ -12,6 +12,7 @@ from typing import Any
 
 from bench.harness.workspace import free_ports
 from bench.state.probes import AT_ONCE, BEGIN, ask_probe, probed_command, wait_for
+from coord.localcluster.launch import bootstrap
 from coord.localcluster.probe import ask_nodes
 from coord.pb import cluster_pb2 as pb
 
@@ -69,6 +70,7 @@ class ProbedCluster:
             folder.mkdir(parents=True)
             client, peer = (f"127.0.0.1:{ports.pop()}" for _ in range(2))
             self.nodes.append(ProbedNode(f"n{number}", folder, client, peer))
+        bootstrap(self.nodes[0].folder / "data")
 
     @property
     def endpoints(self) -> str:

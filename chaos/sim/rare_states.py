@@ -48,7 +48,7 @@ class RareState(StrEnum):
     MESSAGE_OUTLIVES_DISK = "a message is still on its way when its sender loses its disk"
     VOTE_OUTLIVES_DISK = "a candidate wins with the vote of a disk that is lost"
     EMPTY_NODE_CALLED = "the cluster calls an empty node that lists only itself"
-    UNCALLED_FOUNDER = "an empty node that no member reaches founds a cluster"
+    UNCALLED_FOUNDER = "an unreached node founds a cluster after a repeated bootstrap"
     MAJORITY_LOST = "too many disks are lost for the cluster to continue"
 
 

@@ -303,6 +303,8 @@ class ClusterUnderTest:
         config = self.directory / node_id / "node.toml"
         if not config.exists():
             self._write_config(node_id)
+            if node_id == "n1":  # no later node gets this name
+                launch.bootstrap(self.data_directory(node_id))
         environment = launch.node_environment(os.environ)
         command = self.network.command(node_id, self.node_command(config))
         self._processes[node_id] = spawn_detached(command, self.log_path(node_id), environment)

@@ -42,6 +42,7 @@ SECTIONS: Final = {
     ),
     "Cluster Operations": (
         ("init", "cluster.init", "Generate the configuration of a secured cluster."),
+        ("bootstrap", "cluster.bootstrap", "Permit an empty node to found a new cluster."),
         ("serve", "cluster.node", "Run one node."),
         ("cluster", "cluster.cluster", "Manage cluster settings."),
         ("member", "cluster.member", "Add and remove nodes."),

@@ -444,6 +444,8 @@ class LocalCluster:
         ports = {node.client_port: f"clients of {node.node_id}" for node in nodes}
         ports |= {node.peer_port: f"peers of {node.node_id}" for node in nodes}
         require_free(ports)
+        if not self.exists:  # never again, so a node that loses its data can only join
+            launch.bootstrap(self.directory / cluster.nodes[0].node_id / "data")
         started = []
         try:
             for node in nodes:

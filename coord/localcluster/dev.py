@@ -31,7 +31,7 @@ import grpc.aio
 from coord.common.advice import command_line, export_line
 from coord.localcluster import web
 from coord.localcluster.errors import LocalClusterError
-from coord.localcluster.launch import NO_BOOTSTRAP_WAIT
+from coord.localcluster.launch import NO_BOOTSTRAP_WAIT, bootstrap
 from coord.localcluster.leash import Leash
 from coord.localcluster.ports import require_free
 from coord.localcluster.processes import record_of
@@ -122,10 +122,12 @@ def run(
         _require_same(folder, layout, nodes, base_port, secure=secure)
         try:
             require_free(layout.ports)
+            if known is None:
+                _keep_layout(folder, layout)
+                if layout.cluster_id != OLD_CLUSTER_ID:
+                    bootstrap(folder / "n1")
         except LocalClusterError as error:
             raise DevError(str(error)) from None
-        if known is None:
-            _keep_layout(folder, layout)
         secured = _secure(folder, layout) if layout.secure else None
         leash = Leash(folder if temporary else None)
         cluster = _DevCluster(folder, layout, log_level, output or sys.stdout, leash, secured)

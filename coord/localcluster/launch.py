@@ -8,7 +8,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.state import ClusterState, NodeLayout
+from coord.storage.wal import StorageError
+from coord.storage.wal.bootstrap import permit_founding
 
 Setting = str | int | bool
 # The `members` of a local node are always current, so no cluster that it does not know can call it.
@@ -37,6 +40,14 @@ def write_config(
     path = folder / "node.toml"
     path.write_text("\n".join(lines) + "\n", encoding="utf-8")
     return path
+
+
+def bootstrap(data_dir: Path) -> None:
+    """Permit the first node of a new cluster to found it. Raises LocalClusterError."""
+    try:
+        permit_founding(data_dir)
+    except StorageError as error:
+        raise LocalClusterError(str(error)) from None
 
 
 def node_command(config: Path) -> list[str]:

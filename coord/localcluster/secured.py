@@ -35,7 +35,7 @@ class SecuredCluster:
             files = self._files()
             if files is None:
                 nodes = tuple(_plan_of(node) for node in cluster.nodes)
-                create(self._folder, ClusterPlan(cluster.cluster_id, nodes))
+                create(self._folder, ClusterPlan(cluster.cluster_id, nodes), bootstrap=False)
                 return
             known = {node.node_id for node in files.plan.nodes}
             for node in cluster.nodes:

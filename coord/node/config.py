@@ -300,7 +300,7 @@ class ServerConfig(BaseSettings):
         0,
         600_000,
         "How long a node with an empty data directory waits to be called by an existing cluster "
-        "before it starts a new one.",
+        "before it takes part in founding a new one, which also needs `coord bootstrap`.",
     )
     state_check_interval_ms: int = _milliseconds(
         10_000, 0, 86_400_000, "How often nodes compare their state digests. 0 disables the check."

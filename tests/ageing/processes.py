@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from coord.security.channels import DIRECT, aio_channel
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_port
 from tests.support.suite import ROOT
 
@@ -97,6 +98,7 @@ class Processes(ExitStack):
             f"--member={name}={free_address()},{address}" for name, address in listen.items()
         ]
         nodes = []
+        permit_founding(self.folder / "n1")
         for name, address in listen.items():
             http, data = free_address(), self.folder / name
             own = {"http_listen": http, "bootstrap_wait_ms": 0, **settings}

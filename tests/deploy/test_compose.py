@@ -68,6 +68,10 @@ def test_a_node_gets_only_its_own_files_and_renewed_certificates(tmp_path: Path)
         Container(tmp_path / "log", volumes).run_blocking(command)
 
     run("init")
+    assert (tmp_path / "n1/data/BOOTSTRAP").exists()
+    shutil.rmtree(tmp_path / "n1")
+    run("init")
+    assert not list(tmp_path.rglob("BOOTSTRAP")), "a lost volume got the permission again"
     (tmp_path / "config/backup.key").write_text("added by the operator")
     run("node-files")
     copy = tmp_path / "n2-config/cluster/n2/tls/node.crt"

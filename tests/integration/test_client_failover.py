@@ -11,12 +11,14 @@ import pytest
 from coord.client import Client, CoordError, TaskSpec, Work
 from coord.node.config import ServerConfig
 from coord.node.node import Node
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_ports
 from tests.support.rpc import work_streams
 from tests.support.waiting import eventually
 
 
 def configs(directory: Path) -> list[ServerConfig]:
+    permit_founding(directory / "n1")
     ports = free_ports(6)
     members = [f"n{i}=127.0.0.1:{ports[i + 2]},127.0.0.1:{ports[i - 1]}" for i in (1, 2, 3)]
     return [

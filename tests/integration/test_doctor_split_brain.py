@@ -50,6 +50,7 @@ async def found_second_cluster(nodes: DiskNodes) -> None:
     nodes.lose_disk("n1")
     renew_peer_addresses(nodes)
     nodes.configure("n1", ["n1"])
+    nodes.bootstrap_if_empty("n1")
     await nodes.serving("n1")
 
 

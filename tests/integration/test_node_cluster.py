@@ -17,6 +17,7 @@ from coord.node.config import ServerConfig, load_config
 from coord.node.node import Node
 from coord.pb import cluster_pb2, common_pb2, lock_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs, refused
 from tests.support.waiting import eventually, once_accepted
@@ -32,6 +33,7 @@ class Cluster:
             f"{one}=127.0.0.1:{free_port()},127.0.0.1:{free_port()}" for one in IDS
         )
         self.folder = folder
+        permit_founding(folder / IDS[0])
         self.nodes: dict[str, Node] = {}
         self.stubs: dict[str, Stubs] = {}
         self._channels: dict[str, grpc.aio.Channel] = {}

@@ -65,6 +65,7 @@ async def test_a_first_node_that_loses_its_disk_rejoins_with_its_first_list(
         nodes.lose_disk("n1")
         file = nodes.file("n1")
         file.write_text(file.read_text().replace("wait_ms = 0", "wait_ms = 60000"))
+        nodes.bootstrap_if_empty("n1")  # by mistake
         await nodes.start("n1")
         await votes(nodes, "n1")
         await nodes.stop("n2")

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from chaos.sim.plan import LEADER, Fault, Moment, SimPlan
+from chaos.sim.raft import world
 from chaos.sim.raft.plan import ACTOR, FOLLOWER, SUBJECT, empty_plan, raft_plan
 from chaos.sim.rare_states import RareState
 from chaos.sim.runner import run_one
@@ -43,6 +44,7 @@ def _do(kind: str, *nodes: str, at_s: float = 0.0, moment: Moment | None = None)
 
 
 _GROW = Fault(0.0, "resize", amount=3)
+_LOSE_DISK_ALONE = (_GROW, _do("isolate", "n1"), _do("new_disk", "n1"), _do("pause", at_s=0.5))
 _REBUILD = (_do("new_disk", "n3"), _do("serve"))
 
 SCENARIOS = {
@@ -80,6 +82,9 @@ SCENARIOS = {
     ),
     "second-history": Scenario(
         "founds a second history", 1, (_GROW, _do("new_disk", "n1")), RareState.EMPTY_NODE_CALLED
+    ),
+    "unpermitted-founder": Scenario(
+        "without permission", 1, _LOSE_DISK_ALONE, RareState.EMPTY_NODE_CALLED
     ),
     "wrong-quorum": Scenario(
         "has other members", 3, (*_REBUILD, _do("own_members", "n3")), RareState.OTHER_MEMBERS
@@ -123,20 +128,25 @@ def test_a_vote_before_catching_up_is_caught(monkeypatch: pytest.MonkeyPatch) ->
     assert "n3 votes again without entry" in failure
 
 
+def test_a_node_that_no_member_reaches_waits_and_rejoins(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(world, "_BOOTSTRAP_SHARE", 0.0)
+    plan = replace(empty_plan(0, nodes=1), faults=_LOSE_DISK_ALONE)
+    report = run_one(plan)
+    assert report.failure is None
+    assert RareState.UNCALLED_FOUNDER not in report.states
+
+
 @pytest.mark.parametrize(
     ("founders", "faults", "limit"),
     [
-        (
-            1,
-            (_GROW, _do("isolate", "n1"), _do("new_disk", "n1"), _do("pause", at_s=0.5)),
-            RareState.UNCALLED_FOUNDER,
-        ),
+        (1, _LOSE_DISK_ALONE, RareState.UNCALLED_FOUNDER),
         (2, (Fault(0.0, "new_disk", ("n1",), amount=0.0),), RareState.MAJORITY_LOST),
     ],
 )
 def test_a_run_passes_at_a_stated_limit(
-    founders: int, faults: tuple[Fault, ...], limit: RareState
+    founders: int, faults: tuple[Fault, ...], limit: RareState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(world, "_BOOTSTRAP_SHARE", 1.0)
     report = run_one(replace(empty_plan(0, nodes=founders), faults=faults))
     assert report.failure is None
     assert limit in report.states

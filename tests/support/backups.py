@@ -25,6 +25,7 @@ from coord.storage.backup.format import BackupReader, BackupWriter
 from coord.storage.backup.locations import open_backup
 from coord.storage.backup.manifest import QUORUM, BackupInfo, Manifest, Summary
 from coord.storage.backup.saving import save
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.core_machine import new_machine
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
@@ -74,6 +75,7 @@ class Nodes:
         ]
         self.endpoints = [config.listen for config in self.configs]
         self.running: list[Node] = []
+        permit_founding(directory / "n1")
 
     async def start(self) -> None:
         self.running = [Node(config, self._hardware) for config in self.configs]

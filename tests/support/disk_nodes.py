@@ -12,6 +12,7 @@ from typing import Any, Self
 from coord.client import Client
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import Node
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
@@ -70,8 +71,17 @@ class DiskNodes:
     def lose_disk(self, node_id: str) -> None:
         shutil.rmtree(self.data(node_id), ignore_errors=True)
 
+    def bootstrap_if_empty(self, node_id: str) -> None:
+        """Permit a node to found a cluster, unless its data directory has files."""
+        data_dir = self.config(node_id).data_dir
+        if not any(data_dir.glob("*")):
+            permit_founding(data_dir)
+
     async def start(self, *node_ids: str) -> None:
+        """Start nodes. If no node has a data directory in use, the first one founds a cluster."""
         for node_id in node_ids or self.ids:
+            if not any((self.data(one) / "IDENTITY").exists() for one in self.ids):
+                self.bootstrap_if_empty(node_id)
             node = Node(self.config(node_id))
             await node.start()
             self.nodes[node_id] = node

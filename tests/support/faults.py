@@ -15,6 +15,7 @@ from coord.client.transport.errors import CoordError
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.localcluster.ports import free_base_port
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.acknowledged_load import AcknowledgedLoad
 from tests.support.coord_command import bare_environment
 from tests.support.waiting import eventually
@@ -133,6 +134,7 @@ def complaint(code: int, stderr: str, stdout: str = "", *, expected_code: int = 
 def own_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
     """Run a node outside any LocalCluster. Yield the path of its log, and kill it afterwards."""
     folder.mkdir(parents=True)
+    permit_founding(folder / "data")
     config, log = folder / "node.toml", folder / "node.log"
     config.write_text("\n".join([f'data_dir = "{folder / "data"}"', *lines]) + "\n")
     with log.open("wb") as output:

@@ -58,6 +58,11 @@ def empty_node_ignores_calls(patch: pytest.MonkeyPatch) -> None:
     _refuse_guests(patch, with_data=False)
 
 
+def empty_node_founds_without_permission(patch: pytest.MonkeyPatch) -> None:
+    found = join_rules._found
+    patch.setattr(join_rules, "_found", lambda *facts, may_found: found(*facts, may_found=True))
+
+
 def learner_overtakes_the_voters(patch: pytest.MonkeyPatch) -> None:
     may_send_to = LeaderAccount.may_send_to
 
@@ -93,6 +98,7 @@ BUGS: dict[str, Plant] = {
     "unknown-member": voter_refuses_unknown_members,
     "learner-ahead": learner_overtakes_the_voters,
     "second-history": empty_node_ignores_calls,
+    "unpermitted-founder": empty_node_founds_without_permission,
     "wrong-quorum": rebuilt_node_counts_by_its_configuration,
     "early-commit": commit_stops_at_an_earlier_term,
 }

@@ -24,6 +24,7 @@ import httpx
 
 from coord.client import Client
 from coord.pb import cluster_pb2
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.typescript import NODE, SDK
 
 OLD_ADDRESSES = ("black-hole", "no-route", "no-record")
@@ -76,6 +77,7 @@ class Cache(asyncio.DatagramProtocol):
 class Pods:
     def __init__(self, folder: Path, old_address: str) -> None:
         self._folder, self._old_address = folder, old_address
+        permit_founding(folder / NODES[0])
         self._numbers = itertools.count(1)
         self._processes: dict[str, asyncio.subprocess.Process] = {}
         self.caches = {name: Cache() for name in CACHES}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from random import Random
 from typing import Any, Protocol
 
@@ -91,7 +92,7 @@ class RaftNode:
             self.node_id,
             self.members,
             self.settings,
-            storage.boot,
+            replace(storage.boot, may_found=True),  # even on a new disk, which is the worst case
             self.machine,
             self,
             self,

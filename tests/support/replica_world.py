@@ -40,7 +40,7 @@ class ReplicaWorld:
         self.known: Mapping[str, str] = {}
         self.results: list[tuple[int, object]] = []
         self._number = 0
-        boot = boot or Boot(1, [], False, 1, term, voted_for, None, join_state)
+        boot = boot or Boot(1, [], False, 1, term, voted_for, None, join_state, may_found=True)
         self.replica = Replica(
             "n1",
             members,

@@ -13,6 +13,7 @@ from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import Member, ReplicationError, Role
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.storage.wal import FileSystem
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
@@ -49,6 +50,7 @@ class RealCluster:
         self.machines: dict[str, LogMachine] = {}
         self.replicators: dict[str, PySyncObjReplicator] = {}
         self.failures: dict[str, BaseException] = {}
+        permit_founding(path / ids[0])
 
     async def __aenter__(self) -> RealCluster:
         await asyncio.gather(*(self.start(node_id) for node_id in self.ids))

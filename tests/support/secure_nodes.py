@@ -20,6 +20,7 @@ from coord.security.authority import Authority, Signed
 from coord.security.channels import Pem, Security, aio_channel
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import replace_file
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.ports import free_ports
 from tests.support.rpc import Stubs, WithMetadata
 from tests.support.secured import ADMIN, authorization
@@ -88,6 +89,7 @@ class SecureCluster:
         ports = iter(free_ports(2 * len(IDS)))
         self.members = ";".join(f"{one}={host}:{next(ports)},{host}:{next(ports)}" for one in IDS)
         self._settings = settings
+        permit_founding(folder / IDS[0] / "data")
 
     def tls_dir(self, node_id: str) -> Path:
         return self.folder / node_id / "tls"

@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 from coord.client import Client
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.old_build import NEW
 from tests.support.ports import free_ports
 from tests.support.probes import probe, until_probe
@@ -38,6 +39,7 @@ class _Cluster:
         )
         self._hosts: dict[str, dict[str, str]] = {name: {} for name in _NODES}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        permit_founding(self._folder / _NODES[0])
 
     def publish(self, name: str, ip_address: str, *resolvers: str) -> None:
         for resolver in resolvers:

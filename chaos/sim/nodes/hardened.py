@@ -97,6 +97,9 @@ class HardenedNode(SimNode):
         self._levels = Levels(plan.level)
         self._readers: list[tuple[int, Callable[[bool], None]]] = []
         self.seeds = tuple(sorted({*plan.node_ids, node_id}))  # the members in its configuration
+        # Whether its disk has the permission to found a cluster. A real file would shift the
+        # numbers of the disk operations at which faults happen.
+        self.may_found = node_id in plan.node_ids
 
     # Lifecycle
 
@@ -138,7 +141,7 @@ class HardenedNode(SimNode):
             self.node_id,
             tuple(map(member_of, self.seeds)),
             replace(self.settings, replay_entries=0) if replays else self.settings,
-            storage.boot,
+            replace(storage.boot, may_found=self.may_found),
             host,
             self,
             snapshots,
@@ -190,6 +193,7 @@ class HardenedNode(SimNode):
 
     def lose_disk(self) -> None:
         super().lose_disk()
+        self.may_found = False
         self.value_store = self._new_value_store()
 
     def _new_value_store(self) -> SimValueStore | SimSegments:

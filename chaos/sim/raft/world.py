@@ -4,10 +4,10 @@ Its faults happen in order, and its only client is `chaos.sim.probes`. Besides t
 every run and the ledger, it checks:
 
 - A majority serves while the rest stays down, and every member that runs catches up and votes.
-- An empty node founds no second history while the cluster calls it.
+- An empty node founds no second history without the permission, or while the cluster calls it.
 
 A run ends early, and passes, at the two limits of these promises: if a majority has lost its disks,
-or if an empty node founds a cluster because no member can reach it.
+or if the operator has repeated the bootstrap on an empty node that no member can reach.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from random import Random
 from typing import Any, Final
 
 from chaos.sim.invariants import Violation
@@ -30,6 +31,7 @@ from chaos.sim.world import PROGRESS_S, World
 _POLL_S: Final = 0.02
 _WATCH_S: Final = 0.5
 _GRACE_S: Final = 1.0  # for a cluster that is promised nothing, but may still recover
+_BOOTSTRAP_SHARE: Final = 0.5  # of the new disks, on which the operator repeats the bootstrap
 
 
 class _LimitError(Exception):
@@ -180,6 +182,11 @@ class RaftWorld(World):
         self.faults.renew(node)
         self.ledger.disk_lost(node.node_id)
         self._empty.add(node.node_id)
+        # Its own random numbers, so that this choice changes no other one.
+        rng = Random(f"{self.plan.seed}/bootstrap/{node.node_id}/{node.disks_lost}")
+        if rng.random() < _BOOTSTRAP_SHARE:
+            self.note(f"the bootstrap is repeated on {node.node_id}")
+            node.may_found = True
         self.rare.note(RareState.MESSAGE_OUTLIVES_DISK, self.network.holds_from(node.node_id))
 
     def _reached(self, moment: Moment, node: SimNode) -> None:
@@ -207,6 +214,8 @@ class RaftWorld(World):
                 raise Violation(
                     f"{node.node_id} founds a second history, although {min(callers)[0]} calls it"
                 )
+            if not any(self.replicas[name].may_found for name, _ in join.stored.founders):
+                raise Violation(f"{node.node_id} founds a second history without permission")
             self.rare.note(RareState.UNCALLED_FOUNDER)
             self._is_at_limit = self._failure is None
 

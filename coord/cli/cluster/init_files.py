@@ -180,6 +180,12 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
         yield "Copy each node's directory to its machine. It contains a private key."
         for node in plan.nodes:
             yield f"  {_copy(files, node)}"
+        if files.first_data_directory.exists():
+            first = plan.nodes[0].node_id
+            yield (
+                f"{first}/data permits {first} to found the cluster. After a lost disk, copy only "
+                "coord.toml and tls."
+            )
         yield "Start each node on its machine:"
         for node in plan.nodes:
             yield f"  {_start(f'coord-{node.node_id}/coord.toml')}    # on {node.host}"

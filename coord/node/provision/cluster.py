@@ -3,6 +3,7 @@
 authority/          the certificate and the key of the authority
 NODE/coord.toml     the configuration of a node
 NODE/tls/           its certificates
+NODE/data/          only for the first node: its permission to found the cluster
 admin.credentials   what the administrator shows to the cluster
 users/              further certificates of people and programs
 cluster.json        the nodes and their addresses
@@ -38,6 +39,8 @@ from coord.security.credentials import (
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import PUBLIC, replace_file
 from coord.security.tokens import TokenKind, fingerprint_of, new_token, token_in
+from coord.storage.wal import StorageError
+from coord.storage.wal.bootstrap import permit_founding
 
 ADMIN: Final = "admin"
 CREDENTIALS: Final = "admin.credentials"
@@ -74,6 +77,11 @@ class ClusterFiles:
     def certificates_of(self, node_id: str) -> Path:
         """Return the directory with the certificates of a node."""
         return self.directory / node_id / TLS_DIRECTORY
+
+    @property
+    def first_data_directory(self) -> Path:
+        """The data directory into which `create` writes the permission to found the cluster."""
+        return self.directory / self.plan.nodes[0].node_id / "data"
 
     def add(self, node: NodePlan) -> ClusterFiles:
         """Make the files of one more node. It still has to become a member."""
@@ -216,8 +224,11 @@ class ClusterFiles:
         replace_file(self.directory / _RECORD, self.plan.as_json().encode(), PUBLIC)
 
 
-def create(directory: Path, plan: ClusterPlan, days: int = CERTIFICATE_DAYS) -> ClusterFiles:
-    """Make the files of a new cluster: all of them or none. Raises ProvisionError."""
+def create(
+    directory: Path, plan: ClusterPlan, days: int = CERTIFICATE_DAYS, *, bootstrap: bool = True
+) -> ClusterFiles:
+    """Make the files of a new cluster: all of them or none. With `bootstrap`, the first node gets
+    the permission to found it. Raises ProvisionError."""
     check_plan(plan)
     _check_names(plan.nodes)
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
@@ -225,7 +236,13 @@ def create(directory: Path, plan: ClusterPlan, days: int = CERTIFICATE_DAYS) -> 
     directory.parent.mkdir(parents=True, exist_ok=True)
     unfinished = Path(tempfile.mkdtemp(prefix=f".{directory.name}-", dir=directory.parent))
     try:
-        ClusterFiles(unfinished, plan, days)._write_all()
+        files = ClusterFiles(unfinished, plan, days)
+        files._write_all()
+        if bootstrap:
+            try:
+                permit_founding(files.first_data_directory)
+            except StorageError as error:
+                raise ProvisionError(str(error)) from None
         os.replace(unfinished, directory)
     except BaseException:
         shutil.rmtree(unfinished, ignore_errors=True)

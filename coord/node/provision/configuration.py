@@ -26,6 +26,7 @@ client_certificates = true
 _DATA: Final = """
 # Data is stored in the directory "data" next to this file. To store it elsewhere:
 # data_dir = "/var/lib/coord"
+# If you do that in a new cluster, run this on one node: coord bootstrap --config coord.toml
 """
 _LISTEN: Final = """
 # The listen addresses for clients and for other nodes. 0.0.0.0 means all interfaces.

@@ -14,9 +14,10 @@ from coord.node.recovery.errors import RecoveryError
 from coord.node.recovery.files import explaining_disk_errors, locked, node_files, remove
 from coord.node.recovery.seed import Source, Target, write_seed
 from coord.storage.wal import FileSystem, OsFileSystem
+from coord.storage.wal.bootstrap import BOOTSTRAP_NAME
 from coord.storage.wal.datadir import RESTORING_NAME
 
-_IGNORED: Final = frozenset({"LOCK", "lost+found"})
+_IGNORED: Final = frozenset({"LOCK", "lost+found", BOOTSTRAP_NAME})
 # File servers add entries that cannot be moved, such as .snapshot, #recycle and @eaDir. No name of
 # a node's file begins with one of these characters.
 _FILE_SERVER_PREFIXES: Final = (".", "#", "@", "~")
@@ -45,13 +46,14 @@ def restore(source: Source, target: Target, fs: FileSystem | None = None) -> Non
                     remove(marker)
                     remove(path / "LOCK")
                 raise
+            remove(path / BOOTSTRAP_NAME)  # a restored node founds its cluster without it
             fs.remove(str(marker))
             fs.fsync_dir(str(path))
 
 
 def require_empty(path: Path) -> None:
     """Raise RecoveryError unless a directory is missing, is empty, or holds only an interrupted
-    restore."""
+    restore or the permission to found a cluster."""
     if not path.exists():
         return
     if not path.is_dir():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
@@ -28,6 +29,7 @@ from coord.storage.wal import (
     WriteAheadLog,
     is_failed_sync,
 )
+from coord.storage.wal.bootstrap import has_permission, remove_used_permission
 from coord.storage.wal.recovery import Keep
 
 logger = structlog.get_logger(__name__)
@@ -178,6 +180,7 @@ def _open(
         clean_stop.remove()
         votes.store(vote)
         directory.mark_initialized()
+        may_found = has_permission(fs, directory.path)
     except BaseException:
         wal.close()
         raise
@@ -193,6 +196,10 @@ def _open(
         join_state=vote.join_state,
         peer_runs=known_runs,
         read_log=wal.read,
+        may_found=may_found,
     )
-    writer = LogWriter(wal, votes, vote)
+    remove_if_used = partial(remove_used_permission, fs, directory.path)
+    if may_found:
+        remove_if_used(vote.join_state)
+    writer = LogWriter(wal, votes, vote, remove_if_used if may_found else lambda _: None)
     return OpenStorage(directory, writer, store, boot, peer_runs, clean_stop)

@@ -13,6 +13,7 @@ import secrets
 import time
 from bisect import bisect_right
 from collections.abc import Callable
+from dataclasses import replace
 from random import Random
 
 import structlog
@@ -213,11 +214,13 @@ class PySyncObjReplicator:
             self._security,
         )
         driver.step_clock()
+        # An embedded store has no peer address, so there is no cluster that it could join.
+        boot = storage.boot if config.own.peer_address else replace(storage.boot, may_found=True)
         replica = Replica(
             config.self_id,
             config.members,
             config.replica,
-            storage.boot,
+            boot,
             self._machine,
             self._ports(links, self._log_storage),
             self._snapshot_thread,

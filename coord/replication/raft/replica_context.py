@@ -52,7 +52,7 @@ class ReplicaContext:
         self.first = first_membership(self.seeds.members, boot.join_state.founders)
         self.log = _open_log(boot, ports, membership_of(boot.snapshot, self.first))
         self.electorate = Electorate(self_id, self.log.memberships.latest)
-        self.own_join = OwnJoin(boot.join_state)
+        self.own_join = OwnJoin(boot.join_state, may_found=boot.may_found)
         self.outbox = Outbox(ports.send, boot.boot_id, self.log)
         self.election = Election(settings.election, rng, ports.now())
         self.engine = HardenedEngine(

@@ -67,7 +67,8 @@ class Boot:
     """The initial data of a replica.
 
     `boot_id` grows with each run of the node. The state machine has already been restored from
-    `snapshot`. `peer_runs` has the last run seen of each peer."""
+    `snapshot`. `peer_runs` has the last run seen of each peer. `may_found`: the node started with
+    the permission to found a cluster."""
 
     boot_id: int
     entries: Sequence[Entry]
@@ -80,6 +81,7 @@ class Boot:
     peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)
     snapshot_bytes: int = 0
     read_log: ReadLog | None = None
+    may_found: bool = False
 
 
 @dataclass(frozen=True, slots=True)

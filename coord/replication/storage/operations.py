@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import replace
 
 from coord.replication.storage.writes import (
@@ -18,16 +19,24 @@ from coord.replication.storage.writes import (
     TruncateFrom,
     WriteOp,
 )
-from coord.storage.wal import DiskFullError, Vote, VoteFile, WriteAheadLog
+from coord.storage.wal import DiskFullError, JoinState, Vote, VoteFile, WriteAheadLog
 
 MAX_GROUP_BYTES = 4 * 1024 * 1024
 Numbered = tuple[int, WriteOp]
 
 
 class LogWriter:
-    """The only user of a node's WAL and vote file. `vote` is the stored one."""
+    """The only user of a node's WAL and vote file. `vote` is the stored one. `on_join_state` is
+    called with each new join state once it is durable."""
 
-    def __init__(self, wal: WriteAheadLog, votes: VoteFile, vote: Vote) -> None:
+    def __init__(
+        self,
+        wal: WriteAheadLog,
+        votes: VoteFile,
+        vote: Vote,
+        on_join_state: Callable[[JoinState], None] = lambda _: None,
+    ) -> None:
+        self._on_join_state = on_join_state
         self._wal = wal
         self._votes = votes
         self._vote = vote
@@ -102,6 +111,7 @@ class LogWriter:
                     self._store(replace(self._vote, term=last.term, voted_for=last.voted_for))
             case StoreJoinState(join_state):
                 self._store(replace(self._vote, join_state=join_state))
+                self._on_join_state(join_state)
             case StoreBoot(boot_id):
                 self._store(replace(self._vote, boot_count=boot_id))
             case TruncateFrom(index):

@@ -7,6 +7,7 @@ peers        the last seen runs of the other nodes
 stopped      where the WAL ended at the last clean stop
 copied       the reason why this directory must not be used any more: the other nodes know a later
              one
+BOOTSTRAP    the permission to found a cluster, until the node belongs to one
 RESTORING    present only until `coord backup restore` has finished
 RECOVERING   present only while `coord recover` replaces the files
 journal/     the write-ahead log
@@ -83,19 +84,8 @@ class DataDirectory:
         StorageUnusableError, DiskFullError, SyncFailedError."""
         fs = fs or OsFileSystem()
         path = path.rstrip("/") or "/"
-        try:
-            fs.mkdir(path)
-            lock = fs.lock(f"{path}/{LOCK_NAME}")
-        except BlockingIOError as error:
-            raise DataDirectoryError(
-                f"data directory {path} is in use by another running node; stop that node, or give "
-                "this one its own directory"
-            ) from error
-        except OSError as error:
-            reason = error.strerror or str(error)
-            raise DataDirectoryError(
-                f"data directory {path} cannot be used: {reason}. What to do: {advice_on(error)}"
-            ) from error
+        in_use = "another running node; stop that node, or give this one its own directory"
+        lock = lock_directory(fs, path, in_use)
         try:
             _check_finished(fs, path)
             identity = _claim(fs, path, cluster_id, node_id, wall_ms)
@@ -209,6 +199,21 @@ class DataDirectory:
     def close(self) -> None:
         """Release the lock. Idempotent."""
         self._lock.release()
+
+
+def lock_directory(fs: FileSystem, path: str, in_use: str) -> FileLock:
+    """Create a data directory if it is missing, and lock it. Raises DataDirectoryError, whose
+    message ends with `in_use` if another process has the lock."""
+    try:
+        fs.mkdir(path)
+        return fs.lock(f"{path}/{LOCK_NAME}")
+    except BlockingIOError as error:
+        raise DataDirectoryError(f"data directory {path} is in use by {in_use}") from error
+    except OSError as error:
+        reason = error.strerror or str(error)
+        raise DataDirectoryError(
+            f"data directory {path} cannot be used: {reason}. What to do: {advice_on(error)}"
+        ) from error
 
 
 def write_identity(fs: FileSystem, path: str, identity: Identity) -> None:

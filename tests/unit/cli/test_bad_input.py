@@ -27,6 +27,7 @@ ALONE = {"coord serve", "coord dev", "coord init", "coord certificate create", "
     "coord backup list",
     "coord backup restore",
     "coord backup verify",
+    "coord bootstrap",
     "coord mcp",
     "coord recover",
     "coord web",

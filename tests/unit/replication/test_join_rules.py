@@ -45,12 +45,34 @@ def voter(incarnation: int, term: int, **more: Any) -> Facts:
 
 def judge(own: JoinState, virgin: bool = True, size: int = 3, **answers: Facts) -> Decision:
     told = {peer: replace(facts, membership=of_size(size)) for peer, facts in answers.items()}
-    return decide("n1", own, virgin, of_size(size), told)
+    return decide("n1", own, virgin, of_size(size), told, may_found=True)
 
 
 def test_one_node_alone_founds_its_cluster() -> None:
     assert judge(NEW, size=1) == Choose((("n1", 1),))
     assert judge(JoinState(1, Standing.SILENT, (("n1", 1),)), size=1) == BeginToVote()
+
+
+@pytest.mark.parametrize(
+    ("size", "answers"), [(1, {}), (3, {}), (3, {"n2": fresh(2), "n3": fresh(3)})]
+)
+def test_without_the_permission_a_node_waits_and_names_both_remedies(
+    size: int, answers: dict[str, Facts]
+) -> None:
+    decision = decide("n1", NEW, True, of_size(size), answers)
+    assert isinstance(decision, Wait)
+    assert "`members`" in decision.why
+    assert "`coord bootstrap`" in decision.why
+
+
+def test_without_the_permission_a_node_repeats_only_a_choice_that_includes_its_directory() -> None:
+    answers = {"n2": fresh(2, founders=ALL), "n3": fresh(3)}
+    assert decide("n1", NEW, True, THREE, answers) == Choose(ALL)
+    assert isinstance(decide("n1", replace(NEW, incarnation=9), True, THREE, answers), Wait)
+
+
+def test_a_restored_node_needs_no_permission() -> None:
+    assert decide("n1", replace(NEW, origin="backup"), True, of_size(1), {}) == Choose((("n1", 1),))
 
 
 def test_founders_are_chosen_when_all_have_answered_and_are_new() -> None:

@@ -116,7 +116,8 @@ class JoinProtocol:
         """Carry out one decision. Return False if there is nothing to do but wait."""
         own, virgin = self._own.stored, self._is_virgin()
         known, callers = self._electorate.membership, self._known.guests
-        match decide(self._electorate.self_id, own, virgin, known, self._answers, callers):
+        self_id, may_found = self._electorate.self_id, self._own.may_found
+        match decide(self_id, own, virgin, known, self._answers, callers, may_found):
             case Wait(why):
                 self._own.waits_for = why
                 return own.standing is Standing.FOLLOWS and self._finish_rejoining()

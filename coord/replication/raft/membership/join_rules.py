@@ -15,6 +15,11 @@ list of founders, and no node chooses a second time. So a node that lost its dir
 for a founder. Nodes that were restored from the same backup found a cluster in the same way, and
 never rejoin one.
 
+Empty nodes cannot tell whether a cluster exists that does not reach them. So only a node with the
+operator's permission, or a restored one, is the first to choose. Any other node chooses once a peer
+has chosen the founders that it sees. Those include its own incarnation, so a permission that was
+used before this directory existed does not count.
+
 Admission. The leader appends an entry when the node asks, and admits the node once that entry is
 committed, which happens without it. Every candidate that has one of the node's lost votes lacks
 that entry, so it can no longer win a later term. The node adopts the leader's term and follows.
@@ -34,6 +39,12 @@ from coord.common.records import dataclass
 from coord.replication.membership import Membership, same_ids
 from coord.replication.raft.plausibility import MAX_AHEAD
 from coord.storage.wal import Founders, JoinState, Standing
+
+_REMEDIES = (
+    "If the cluster exists, list its members in `members` and check that they can be reached, or "
+    "put this node's data directory back. To found a new cluster, stop one node, run `coord "
+    "bootstrap` on its data directory and start it again, unless another member has that permission"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,11 +99,13 @@ def decide(
     known: Membership,
     answers: Mapping[str, Facts],
     callers: Collection[str] = (),
+    may_found: bool = False,
 ) -> Decision:
     """Return what a node that does not vote yet does next.
 
     `answers` holds the answers to the questions of this run, by peer. `virgin` and `known` describe
-    this node. `callers` are the unknown nodes that have called it as a member."""
+    this node. `callers` are the unknown nodes that have called it as a member. `may_found`: it has
+    the permission to found a cluster."""
     founders = own.founders
     if founders and any(facts.votes and facts.founders == founders for facts in answers.values()):
         return BeginToVote()
@@ -124,7 +137,7 @@ def decide(
             f"join it, list {', '.join(sorted(callers))} in `members`, and check that they can be "
             "reached. If that cluster is obsolete, stop its nodes and then restart this one"
         )
-    return _found(self_id, own, virgin, known, answers)
+    return _found(self_id, own, virgin, known, answers, may_found=may_found or bool(own.origin))
 
 
 def has_caught_up(told_commit: int, told_term: int | None, term: int, durable: int) -> bool:
@@ -185,7 +198,13 @@ def _await_admission(self_id: str, latest: Membership, answers: Mapping[str, Fac
 
 
 def _found(
-    self_id: str, own: JoinState, virgin: bool, known: Membership, answers: Mapping[str, Facts]
+    self_id: str,
+    own: JoinState,
+    virgin: bool,
+    known: Membership,
+    answers: Mapping[str, Facts],
+    *,
+    may_found: bool,
 ) -> Decision:
     """Decide while no node votes: either the cluster is being founded, or the nodes that voted have
     lost their data."""
@@ -194,11 +213,13 @@ def _found(
     if not same_ids(lists):
         shown = sorted({", ".join(one.ids) for one in lists})
         return Wait(f"the nodes are configured with different members: {'; '.join(shown)}")
+    is_permitted = may_found or own.founders or any(one.founders for one in answers.values())
     if missing := [peer for peer in peers if peer not in answers]:
-        return Wait(
+        why = (
             f"waiting for a response from {', '.join(missing)}: a node without data joins a "
             "running cluster, and a new cluster needs all of its members to be up once"
         )
+        return Wait(why if is_permitted else f"{why}. {_REMEDIES}")
     strangers = [peer for peer in peers if not answers[peer].virgin]
     if strangers or not virgin:
         return Wait(
@@ -207,13 +228,15 @@ def _found(
         )
     seen = tuple(sorted({self_id: own.incarnation, **_incarnations(peers, answers)}.items()))
     if not own.founders and all(answers[peer].founders in ((), seen) for peer in peers):
-        return Choose(seen)
+        if may_found or any(answers[peer].founders for peer in peers):
+            return Choose(seen)
+        return Wait(f"this node has no data, and no permission to found a cluster. {_REMEDIES}")
     if seen == own.founders:
         return Wait("waiting for the other members to agree on the founding members")
     return Wait(
         "the data directory of a founding member is missing; put it back if you have it. Otherwise "
-        "stop all nodes, move all their data directories away and restart them, which starts an "
-        "empty cluster"
+        "stop all nodes, move all their data directories away, run `coord bootstrap` for one of "
+        "them and restart them, which starts an empty cluster"
     )
 
 

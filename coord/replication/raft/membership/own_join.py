@@ -10,9 +10,11 @@ class OwnJoin:
 
     `stored`: the state in the vote file. `votes`: the node takes part in elections. `follows`:
     the node may take appends and snapshots, and acknowledge them. `waits_for`: the reason why the
-    node does not vote yet, for people."""
+    node does not vote yet, for people. `may_found`: it started with the permission to found a
+    cluster."""
 
-    def __init__(self, stored: JoinState) -> None:
+    def __init__(self, stored: JoinState, *, may_found: bool = False) -> None:
+        self.may_found = may_found
         self.waits_for = ""
         self.note(stored)
 

@@ -82,7 +82,15 @@ spec:
           {{- if .Values.maintenance }}
           args: [sleep, infinity]
           {{- else }}
-          args: [coord, serve, --config, /etc/coord/config/coord.toml]
+          # A pod cannot tell a new volume from a lost one, so every empty volume gets the permission
+          # to found the cluster. That happens only if the volumes of all nodes are empty.
+          args:
+            - sh
+            - -c
+            - |
+              [ -e "$0/IDENTITY" ] || coord bootstrap --data-dir "$0" >/dev/null
+              exec coord serve --config /etc/coord/config/coord.toml
+            - {{ (.Values.config | default dict).data_dir | default "/var/lib/coord/data" | quote }}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
