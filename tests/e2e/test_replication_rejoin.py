@@ -12,6 +12,7 @@ import pytest
 
 from coord.client import Client
 from coord.localcluster import LocalCluster
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.faults import (
     acknowledged_more,
@@ -59,6 +60,7 @@ async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalClu
     for node_id in cluster.node_ids:
         shutil.rmtree(cluster.data_directory(node_id))
     first, second, last = cluster.node_ids
+    permit_founding(cluster.data_directory(first))
     with ExitStack() as stack:
         logs = [stack.enter_context(own_process(cluster, node_id)) for node_id in (first, second)]
         for log in logs:

@@ -194,6 +194,7 @@ async def test_a_leader_whose_wrong_clock_fails_its_backups_hands_over(tmp_path,
     monkeypatch.setattr(backup_log, "write_piece", checking_the_time)
     monkeypatch.setattr(backup_schedule, "_HAND_OVER_PAUSES_S", (0.5, 0.5))
     async with BackedUpNodes(tmp_path, 3) as nodes:
+        nodes.bootstrap_if_empty("n1")
         for node_id in nodes.ids:
             node = Node(nodes.config(node_id), Hardware(wall_ns=clock_of(node_id)))
             await node.start()

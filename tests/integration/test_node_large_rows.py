@@ -26,6 +26,7 @@ from coord.replication.host.boot import open_storage
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import AppendEntry, StoreJoinState, StoreVote, WriteOp
 from coord.storage.wal import JoinState, OsFileSystem, SnapshotStore, Standing
+from coord.storage.wal.bootstrap import permit_founding
 from tests.support.core_rows import read_rows
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs
@@ -152,6 +153,7 @@ async def test_a_node_whose_snapshots_fail_says_so_and_goes_on(
         raise OverflowError("a number has no room")
 
     founder, _, client = address("n1")
+    permit_founding(tmp_path / "n1")
     async with AsyncExitStack() as stack:
         with monkeypatch.context() as patched:
             patched.setattr("coord.node.runtime.state_machine.SnapshotEncoder", fail)
