@@ -10,8 +10,10 @@ from typing import Final
 
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.state import ClusterState, NodeLayout
-from coord.storage.wal import StorageError
-from coord.storage.wal.bootstrap import permit_founding
+
+# Loaded on first use, because only a new cluster needs them.
+lazy from coord.storage.wal import StorageError
+lazy from coord.storage.wal.bootstrap import permit_founding
 
 Setting = str | int | bool
 # The `members` of a local node are always current, so no cluster that it does not know can call it.

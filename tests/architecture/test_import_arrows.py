@@ -196,8 +196,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.workflow",
     ),
     # The files of a secured cluster.
-    "coord.node.provision": ("coord.replication", "coord.security"),
+    "coord.node.provision": ("coord.replication", "coord.security", "coord.storage.wal"),
     "coord.localcluster": (
+        "coord.storage.wal",
         "coord.security.channels",
         "coord.client",
         "coord.node.provision",
@@ -228,6 +229,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "coord.storage.wal",
         "coord.common.cron",
         "coord.common.months",
         "coord.embedded",

@@ -39,8 +39,7 @@ from coord.security.credentials import (
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import PUBLIC, replace_file
 from coord.security.tokens import TokenKind, fingerprint_of, new_token, token_in
-from coord.storage.wal import StorageError
-from coord.storage.wal.bootstrap import permit_founding
+from coord.storage.wal.bootstrap import BOOTSTRAP_NAME, BOOTSTRAP_TEXT
 
 ADMIN: Final = "admin"
 CREDENTIALS: Final = "admin.credentials"
@@ -239,10 +238,8 @@ def create(
         files = ClusterFiles(unfinished, plan, days)
         files._write_all()
         if bootstrap:
-            try:
-                permit_founding(files.first_data_directory)
-            except StorageError as error:
-                raise ProvisionError(str(error)) from None
+            files.first_data_directory.mkdir(mode=0o700)
+            replace_file(files.first_data_directory / BOOTSTRAP_NAME, BOOTSTRAP_TEXT)
         os.replace(unfinished, directory)
     except BaseException:
         shutil.rmtree(unfinished, ignore_errors=True)

@@ -17,7 +17,7 @@ from coord.storage.wal.io import file_exists, list_directory, replace_file
 from coord.storage.wal.vote import JoinState, Standing, VoteFile
 
 BOOTSTRAP_NAME: Final = "BOOTSTRAP"
-_NOTE: Final = (
+BOOTSTRAP_TEXT: Final = (
     b"The node with this data directory may found a new cluster. It removes this file once it\n"
     b"belongs to a cluster. Never copy this file to a node that has lost its disk.\n"
 )
@@ -39,7 +39,7 @@ def permit_founding(path: str | os.PathLike[str], fs: FileSystem | None = None) 
                 f"data directory {folder} already has a cluster's data; start the node without "
                 "`coord bootstrap`, or use an empty directory for a new cluster"
             )
-        replace_file(fs, f"{folder}/{BOOTSTRAP_NAME}", _NOTE)
+        replace_file(fs, f"{folder}/{BOOTSTRAP_NAME}", BOOTSTRAP_TEXT)
     finally:
         lock.release()
 
