@@ -66,6 +66,11 @@ def members_of_any_history_connect(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(replica, "check_history", lambda *_: None)
 
 
+def empty_node_founds_without_permission(patch: pytest.MonkeyPatch) -> None:
+    found = join_rules._found
+    patch.setattr(join_rules, "_found", lambda *facts, may_found: found(*facts, may_found=True))
+
+
 def learner_overtakes_the_voters(patch: pytest.MonkeyPatch) -> None:
     may_send_to = LeaderAccount.may_send_to
 
@@ -129,6 +134,7 @@ BUGS: dict[str, Plant] = {
     "mixed-histories": members_of_any_history_connect,
     "learner-ahead": learner_overtakes_the_voters,
     "second-history": empty_node_ignores_calls,
+    "unpermitted-founder": empty_node_founds_without_permission,
     "wrong-quorum": rebuilt_node_counts_by_its_configuration,
     "early-commit": commit_stops_at_an_earlier_term,
     "moving-goal": goal_moves_with_each_commit,
