@@ -560,8 +560,11 @@ class Discovery:
     def _is_replaced_by(self, address: str, found: Identity) -> bool:
         """Return whether the cluster that has a leader at this address has taken the place of the
         client's own: by a restore, or by being founded again at the same addresses."""
-        own, left = self._own, self._usable().values()
-        if own is None or own.name != found.name or any(status.leader for status in left):
+        own, left = self._own, self._usable()
+        if own is None or own.name != found.name or any(one.leader for one in left.values()):
+            return False
+        # An idle channel does not show that its node is gone. A failed probe removes the status.
+        if [self._probing(one) for one in self._statuses if self._connections[one] not in left]:
             return False
         took_address = address in self._node_ids
         if found.is_restored_after(own):
