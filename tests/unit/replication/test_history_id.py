@@ -142,6 +142,15 @@ def test_a_leader_draws_an_id_once_every_member_has_none_in_its_term():
     assert StoreJoinState(replace(WITHOUT_ID, history_id=id_of(world))) in world.operations
 
 
+def test_an_answer_under_another_member_list_does_not_count():
+    """A member that has left since may have passed on its ID."""
+    world = leader_without_id()
+    answer(world, "n2", 1)
+    answer(world, "n3", 1, members_index=1)
+    world.tick(0.01)
+    assert not id_of(world)
+
+
 def test_a_leader_takes_the_id_that_an_earlier_one_drew():
     world = leader_without_id()
     answer(world, "n2", 1)

@@ -7,11 +7,12 @@ recovery. A founder has the ID once it votes. Any other node stores that of the 
 it, before it takes an entry. A node never changes its ID. The ID is in each handshake, and also in
 each message, because a node can get its ID while it is connected to nodes of two histories.
 
-Reads stored data: a vote file may name neither the founders nor an ID. Such a node takes the ID of
-its leader, and such a leader takes that of any member. If no member has one, the leader draws it,
-but only after every member of a committed list has answered, in the leader's own term, that it has
-none. No earlier leader can draw an ID after that, and its delayed messages have too low a term to
-be believed. So a cluster never gets two IDs.
+Reads stored data: a vote file may name neither the founders nor an ID. Such a node takes the
+founders of the first voter that names any, or else the ID of its leader, and such a leader takes
+the ID of any member. If no member has one, the leader draws it, but only after every member of a
+committed list has answered, in the leader's own term and under that list, that it has none. No
+earlier leader can draw an ID after that, its delayed messages have too low a term to be believed,
+and no former member can pass one on. So a cluster never gets two IDs.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class MissingHistoryId:
     def __init__(self, context: ReplicaContext, rng: Random) -> None:
         self._context = context
         self._rng = rng
-        self._lacks_in: dict[str, int] = {}  # by member: the term in which it had no ID either
+        self._lacks_in: dict[str, tuple[int, int]] = {}  # the term and list in which it had no ID
         self._asked_at = -_ASK_AGAIN_S
 
     def hear(self, peer_id: str, message: Message) -> None:
@@ -65,7 +66,7 @@ class MissingHistoryId:
         is_answer = kind == "introduction" and context.role is Role.LEADER
         if "history" not in message:
             if is_answer:
-                self._lacks_in[peer_id] = message["term"]
+                self._lacks_in[peer_id] = message["term"], message["members_index"]
         elif kind in ("append", "snapshot") or (is_answer and peer_id in context.electorate.peers):
             self._store(message["history"])
 
@@ -76,7 +77,8 @@ class MissingHistoryId:
         level = context.settings.drawn_id_level  # below it, a rollback would erase the ID
         if context.role is not Role.LEADER or level is None or context.levels.in_force < level:
             return
-        unknown = [peer for peer in electorate.peers if self._lacks_in.get(peer) != engine.term]
+        present = engine.term, electorate.membership.index
+        unknown = [peer for peer in electorate.peers if self._lacks_in.get(peer) != present]
         if not unknown and electorate.membership.index <= engine.commit_index:
             self._store(f"{self._rng.getrandbits(64):016x}")
         elif context.now() - self._asked_at >= _ASK_AGAIN_S:
