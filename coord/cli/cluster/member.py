@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -12,7 +13,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
-from coord.client import Client, Member, MemberStatus, PermissionDeniedError
+from coord.client import Client, Member, MemberStatus, NotFoundError, PermissionDeniedError
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.terminal.options import whole
 
@@ -132,7 +133,8 @@ async def replace(
         if check_replacement(members, old, new, address, peer_address):
             if not force:
                 await _await_history_copy(client, members, old, wait_ms)
-            await client.cluster.remove_member(old)
+            with suppress(NotFoundError):  # an earlier run's removal has been committed since
+                await client.cluster.remove_member(old)
             _say(cli, f"{old} was removed")
         await client.cluster.add_member(new, address, peer_address)
         _say_how_to_start(cli, new, address, peer_address)
