@@ -75,7 +75,8 @@ class Nodes:
         ]
         self.endpoints = [config.listen for config in self.configs]
         self.running: list[Node] = []
-        permit_founding(directory / "n1")
+        if count and not any(directory.glob("n*/IDENTITY")):
+            permit_founding(directory / "n1")
 
     async def start(self) -> None:
         self.running = [Node(config, self._hardware) for config in self.configs]
