@@ -69,14 +69,15 @@ async def test_an_agent_follows_the_model(seed):
 
 
 @pytest.mark.parametrize(
-    "level",
+    ("name", "planted"),
     [
-        "coord.core.mailboxes.pausing.AGENT_PAUSE_LEVEL",
-        "agentnode.replay.execution.waits.FULL_PAUSE_LEVEL",
+        ("coord.core.mailboxes.pausing.AGENT_PAUSE_LEVEL", 1_000),
+        ("agentnode.replay.execution.waits.Waits._is_held", lambda _, wait: wait.is_pause),
     ],
+    ids=["later instances", "messages"],
 )
-async def test_the_rules_of_lower_levels_are_caught(level, monkeypatch):
-    monkeypatch.setattr(level, 1_000)
+async def test_an_incomplete_pause_is_caught(name, planted, monkeypatch):
+    monkeypatch.setattr(name, planted)
     with pytest.raises(AssertionError, match=r"during a pause"):  # noqa: PT012 - any seed may find it
         for seed in range(10):
             await explore(seed)
