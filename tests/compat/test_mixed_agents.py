@@ -11,6 +11,7 @@ import pytest
 from coord.client import Client, TaskState
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
 from tests.support.old_build import NEW, Build
+from tests.support.old_rules import found_at
 from tests.support.rpc import local_node
 
 pytestmark = pytest.mark.slow
@@ -20,7 +21,7 @@ async def test_agents_take_turns(
     old: Build, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each turn retries all earlier tasks, and adds one. The feature level rises halfway."""
-    monkeypatch.setattr("coord.node.runtime.level_keeper.LevelKeeper.lead", lambda _: None)
+    found_at(monkeypatch, old.level)
     files: dict[str, Path] = {}  # by task ID
     with agent_of(old) as released, agent_of(NEW) as current:
         async with local_node() as node, Client(node.address) as client:
