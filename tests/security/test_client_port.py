@@ -11,6 +11,7 @@ import pytest
 from coord.client import Client, UnauthenticatedError
 from coord.node.config import load_config
 from coord.node.node import Node
+from coord.node.rpc.authentication import Authenticator
 from coord.security.authority import Signed
 from coord.security.credentials import Credentials
 from coord.security.identity import Holder
@@ -105,3 +106,25 @@ async def test_nobody_but_a_node_forwards(cluster: SecureCluster) -> None:
         claims = {"coord_forwarded": follower, "coord_principal": "user:admin"}
         me = await stranger.call(who, None, **claims, coord_forward_key=keys.key_for(leader))
         assert me.user == "admin"
+
+
+@pytest.mark.slow
+async def test_a_revoked_client_does_not_probe_before_each_call(cluster, monkeypatch):
+    """The node throttles a connection after some failed attempts, and calls then only time out."""
+    refused, paths = Authenticator._refused, []
+    monkeypatch.setattr(
+        Authenticator,
+        "_refused",
+        lambda self, call, error: paths.append(call.path) or refused(self, call, error),
+    )
+    address, roots = cluster.endpoints[0], cluster.certificates.authority.pem
+    async with Client(address, credentials=Credentials(ADMIN.text, roots)) as admin:
+        await admin.auth.put_user("ann", ["reader"])
+        token = await admin.auth.create_token("ann")
+        async with Client(address, credentials=Credentials(token.text, roots)) as ann:
+            await ann.kv.get("k")
+            await admin.auth.revoke_token(token.id)
+            for _ in range(8):
+                with pytest.raises(UnauthenticatedError):
+                    await ann.kv.get("k")
+    assert paths.count("/coord.v1.Cluster/NodeStatus") < 4, paths

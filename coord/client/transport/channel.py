@@ -123,7 +123,13 @@ class Connection:
     @property
     def was_interrupted(self) -> bool:
         """True if the call stream has ended, so that the next call may reach another process."""
-        return self._stream is not None and not self._stream.usable
+        return self._stream is not None and not self._stream.usable and not self._refused
+
+    @property
+    def is_refused(self) -> bool:
+        """True if the node has rejected the credentials. It would count a probe as another failed
+        attempt, and soon throttle the connection."""
+        return self._refused
 
     @property
     def broken_for_s(self) -> float:

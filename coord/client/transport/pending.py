@@ -63,10 +63,10 @@ class Pending(Generic[Request, Result]):
         else:
             waiting.set_result(result)
 
-    def end(self, sent: CoordError) -> None:
-        """End all requests, because the stream has ended. `sent` is the error of those that were
-        written."""
-        unsent = never_sent()
+    def end(self, sent: CoordError, unsent: CoordError | None = None) -> None:
+        """End all requests, because the stream has ended. One error is for those that were written,
+        one for the others."""
+        unsent = unsent or never_sent()
         for number, waiting in self._answers.items():
             if not waiting.done():
                 waiting.set_exception((unsent if number in self.queue else sent).copy())

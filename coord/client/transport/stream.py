@@ -159,7 +159,8 @@ class CallStream:
 
     def _end(self, error: CoordError) -> None:
         self.usable = False
-        self._pending.end(error)
+        # A refusal can arrive before the first write, at every attempt.
+        self._pending.end(error, error if isinstance(error, UnauthenticatedError) else None)
         self._cancelled.clear()
 
 
