@@ -122,14 +122,12 @@ class Connection:
 
     @property
     def was_interrupted(self) -> bool:
-        """True if the call stream has ended, so that the next call may reach another process."""
-        return self._stream is not None and not self._stream.usable and not self._refused
-
-    @property
-    def is_refused(self) -> bool:
-        """True if the node has rejected the credentials. It would count a probe as another failed
-        attempt, and soon throttle the connection."""
-        return self._refused
+        """True if the call stream has ended with its connection, so that the next call may reach
+        another process. A node that rejects the credentials ends only the stream, and would count
+        each probe as another failed attempt."""
+        if self._stream is None or self._stream.usable:
+            return False
+        return self.is_broken or not self.is_connected
 
     @property
     def broken_for_s(self) -> float:

@@ -218,7 +218,7 @@ class Discovery:
     async def _find_any(self, timeout_s: float) -> None:
         """Probe all nodes concurrently, because a call would try them one after another."""
         first, *others = self._connections.values()
-        has_choice = others or (self._own is not None and not first.is_refused)
+        has_choice = others or (self._own is not None and not first.is_connected)
         if not has_choice or self.access.is_nobody or self._usable():
             return
         probes = {self._probing(address) for address in self._connections}
