@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import json
 import re
 import sys
@@ -18,11 +17,10 @@ import pytest
 from coord.client import Client, Credentials, TaskSpec
 from coord.localcluster import free_base_port
 from coord.security.channels import served_in_process
-from coord.testing.transport import InMemoryChannel
 from tests.support.browser import Tab, chromium
 from tests.support.coord_command import bare_environment
 from tests.support.rpc import local_node
-from tests.support.secured import ADMIN, secured_node
+from tests.support.secured import ADMIN, connector, secured_node
 from tests.support.showcase import HOSTILE, Showcase, hostile_data, showcase
 from tests.support.web import served_web
 
@@ -58,10 +56,9 @@ def details(show: Showcase) -> list[str]:
 @asynccontextmanager
 async def secured_dashboard() -> AsyncIterator[tuple[str, str, Credentials]]:
     """Yield a dashboard's URL, and the address and the administrator of its node."""
-    address, context = "secured-node:1", contextvars.copy_context()
+    address = "secured-node:1"
     async with secured_node() as secured:
-        handlers = secured.node.server.handlers
-        with served_in_process(address, lambda: InMemoryChannel(handlers, "peer:1", context)):
+        with served_in_process(address, connector(secured.node)):
             async with served_web(address) as url:
                 yield url, address, Credentials(ADMIN.text)
 

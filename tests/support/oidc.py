@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextvars
 import subprocess
 import tomllib
 from collections.abc import AsyncIterator, Iterator
@@ -16,12 +15,11 @@ import httpx
 from coord.client import Client, Credentials
 from coord.security.channels import served_in_process
 from coord.security.jwts import JwtRules
-from coord.testing.transport import InMemoryChannel
 from coord.web.settings import OidcSettings
 from tests.support.extras import needs_extra
 from tests.support.nodejs import NODE_DIR, needs_node
 from tests.support.pages import Page, Shell
-from tests.support.secured import ADMIN, secured_node
+from tests.support.secured import ADMIN, connector, secured_node
 
 GUIDE = Page("operations/login.md")
 SECRET = "s3cret+with/odd:chars%"
@@ -70,10 +68,9 @@ async def company(issuer: str, folder: Path, **rules: str) -> AsyncIterator[Comp
     config = tomllib.loads(GUIDE.block("jwt_user_claim"))
     wanted = {"audience": config["jwt_audience"], "user_claim": config["jwt_user_claim"]} | rules
     (secret_file := folder / "oidc-secret").write_text(f"{SECRET}\n")
-    address, context = "oidc-node:1", contextvars.copy_context()
+    address = "oidc-node:1"
     async with secured_node(jwt=JwtRules(issuer, **wanted)) as secured:
-        handlers = secured.node.server.handlers
-        with served_in_process(address, lambda: InMemoryChannel(handlers, "peer:1", context)):
+        with served_in_process(address, connector(secured.node)):
             async with Client(address, credentials=Credentials(ADMIN.text)) as admin:
                 command = GUIDE.block("coord user create").strip()
                 await Shell([address]).run(f"{command} --token {ADMIN.text}")

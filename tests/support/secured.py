@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+import contextvars
+import itertools
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -15,10 +17,17 @@ from google.protobuf.message_factory import GetMessageClass
 from coord.core.auth.queries import guarded
 from coord.pb import auth_pb2, cluster_pb2
 from coord.security.tokens import Token, TokenKind, new_token
+from coord.testing.transport import InMemoryChannel
 from tests.support.rpc import LocalNode, local_node
 from tests.support.waiting import eventually
 
 ADMIN = new_token(TokenKind.ACCESS)
+
+
+def connector(node: LocalNode) -> Callable[[], InMemoryChannel]:
+    """Each channel has its own peer name, because a node limits failed logins by connection."""
+    context, ports = contextvars.copy_context(), itertools.count(1)
+    return lambda: InMemoryChannel(node.server.handlers, f"peer:{next(ports)}", context)
 
 
 def method_of(path: str) -> MethodDescriptor:
