@@ -23,8 +23,8 @@ from coord.client.cluster_types import (
 )
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.history_copies import wait_for_history_copy
 from coord.client.transport.channel import ClientMethod, Connection
-from coord.client.transport.discovery import STATUS
 from coord.client.transport.errors import (
     CoordError,
     FailedPreconditionError,
@@ -34,6 +34,7 @@ from coord.client.transport.retry import Deadline
 from coord.pb import cluster_pb2 as pb
 
 _SERVICE = "/coord.v1.Cluster/"
+STATUS = ClientMethod(_SERVICE + "Status", pb.StatusRequest, pb.StatusResponse, bulky=True)
 NODE_DIGEST = ClientMethod(
     _SERVICE + "NodeDigest", pb.NodeDigestRequest, pb.NodeDigestResponse, alone=True
 )
@@ -195,15 +196,20 @@ class Cluster:
         )
 
     async def remove_member(
-        self, node_id: str, *, timeout_ms: Duration | None = None
+        self, node_id: str, *, force: bool = False, timeout_ms: Duration | None = None
     ) -> list[Member]:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
-        Raises NotFoundError for an unknown node, and FailedPreconditionError if the cluster would
-        lose its quorum. The call is not retried if its outcome is unknown; check `members` in that
-        case.
+        The call first waits up to the timeout until another member has a complete copy of the run
+        history. `force` skips that, and loses the runs that only this node has.
+
+        Raises NotFoundError for an unknown node, and FailedPreconditionError if there is no such
+        copy or the cluster would lose its quorum. The call is not retried if its outcome is
+        unknown; check `members` in that case.
         """
+        if not force:
+            await wait_for_history_copy(self, node_id, self._core.deadline(timeout_ms).remaining_ms)
         request = pb.RemoveMemberRequest(id=node_id)
         deadline = self._core.deadline(timeout_ms)
         return await self._when_possible(

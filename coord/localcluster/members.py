@@ -20,19 +20,21 @@ def join(endpoints: Sequence[str], node: NodeLayout, access: Access, timeout_ms:
             client.cluster.add_member(node.node_id, node.client_address, node.peer_address)
             client.cluster.promote_member(node.node_id)
         except BaseException as error:
-            leave(endpoints, node.node_id, access, timeout_ms)
+            leave(endpoints, node.node_id, access, timeout_ms, force=True)
             if isinstance(error, CoordError):
                 raise LocalClusterError(f"{node.node_id} could not join: {error}") from error
             raise
 
 
-def leave(endpoints: Sequence[str], node_id: str, access: Access, timeout_ms: int) -> None:
+def leave(
+    endpoints: Sequence[str], node_id: str, access: Access, timeout_ms: int, *, force: bool = False
+) -> None:
     """Remove a node if it is a member, and return when it is none."""
     with _client(endpoints, access, timeout_ms) as client:
         try:
             if any(member.id == node_id for member in client.cluster.members()):
                 with contextlib.suppress(NotFoundError):  # an earlier removal was under way
-                    client.cluster.remove_member(node_id)
+                    client.cluster.remove_member(node_id, force=force)
         except CoordError as error:
             raise LocalClusterError(f"{node_id} could not be removed: {error}") from error
 

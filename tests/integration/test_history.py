@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from coord.cli.exits import CommandError
-from coord.client import Client, CoordError, Stale
+from coord.client import Client, CoordError, FailedPreconditionError, Stale
 from coord.client.erasure.eraser import Eraser
 from coord.client.erasure.planning import Selection
 from coord.node.history import copier, history
@@ -276,8 +276,12 @@ async def test_a_stalled_copy_stops_an_erasure_and_delays_a_removal(
             with pytest.raises((CommandError, CoordError), match=r"incomplete .cannot copy from"):
                 await shell.run("coord erase --label user=annika --yes --timeout-ms 1000")
             await shell.run("coord member remove n1")  # n2 has a complete copy
-            with pytest.raises(CommandError, match=r"n2 was not removed.*n3: c.*--force"):
+            with pytest.raises(
+                FailedPreconditionError, match=r"n2 was not removed.*n3: c.*--force"
+            ):
                 await shell.run("coord member remove n2 --wait-ms 1")
+            with pytest.raises(FailedPreconditionError, match=r"n2 was not removed.*force=True"):
+                await client.cluster.remove_member("n2", timeout_ms=600)
             removal = asyncio.create_task(shell.run("coord member remove n2"))
             await eventually(lambda: "waiting to remove n2" in capsys.readouterr().err)
             assert not removal.done()

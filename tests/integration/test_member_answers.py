@@ -76,7 +76,7 @@ async def test_only_a_committed_change_is_reported_as_done(tmp_path, hanging_dis
             await cluster.transfer_leader("n1")
             await eventually(lambda: hears_all(nodes))
             await nodes.stop("n4")
-            await check("remove", lambda ms: cluster.remove_member("n4", timeout_ms=ms))
+            await check("remove", lambda ms: cluster.remove_member("n4", force=True, timeout_ms=ms))
 
 
 def leaders(nodes):

@@ -381,7 +381,11 @@ class FakeNode(grpc.GenericRpcHandler):
 
     def _node_status(self) -> Any:
         leader = next((node.node_id for node in self.cluster if node.leads), "")
-        return methods.NODE_STATUS.response(member=self._member(), leader=leader)
+        return methods.NODE_STATUS.response(
+            member=self._member(),
+            leader=leader,
+            member_addresses=[node.address for node in self.cluster],
+        )
 
     def _status(self) -> Any:
         members = [node._member() for node in self.cluster]

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Annotated
 
@@ -13,7 +12,8 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
-from coord.client import Client, Member, MemberStatus, NotFoundError, PermissionDeniedError
+from coord.client import Member, NotFoundError
+from coord.client.history_copies import wait_for_history_copy
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.terminal.options import whole
 
@@ -40,8 +40,6 @@ Force = Annotated[
 ]
 CATCH_UP_MS = 60_000
 HISTORY_COPY_MS = 600_000
-_POLL_S = 0.5
-_HOPELESS_POLLS = 3  # in a row without a source or a target for the copy; one may be a glitch
 
 
 @remote(app, "list")
@@ -105,8 +103,8 @@ async def remove(
     refuses if the remaining reachable nodes would not form a majority."""
     async with cli.client() as client:
         if not force:
-            await _await_history_copy(client, await client.cluster.members(), node, wait_ms)
-        _show(cli, await client.cluster.remove_member(node))
+            await wait_for_history_copy(client.cluster, node, wait_ms, note)
+        _show(cli, await client.cluster.remove_member(node, force=True))
 
 
 @remote(app, "replace")
@@ -132,60 +130,13 @@ async def replace(
         members = await client.cluster.members()
         if check_replacement(members, old, new, address, peer_address):
             if not force:
-                await _await_history_copy(client, members, old, wait_ms)
+                await wait_for_history_copy(client.cluster, old, wait_ms, note)
             with suppress(NotFoundError):  # an earlier run's removal has been committed since
-                await client.cluster.remove_member(old)
+                await client.cluster.remove_member(old, force=True)
             _say(cli, f"{old} was removed")
         await client.cluster.add_member(new, address, peer_address)
         _say_how_to_start(cli, new, address, peer_address)
         _show(cli, await client.cluster.promote_member(new, timeout_ms=wait_ms))
-
-
-async def _await_history_copy(
-    client: Client, members: Sequence[Member], leaving: str, wait_ms: int
-) -> None:
-    """Return once a member that stays has the whole run history. Raises CommandError."""
-    ids = {member.id for member in members}
-    if leaving not in ids or len(ids) == 1:
-        return  # the cluster refuses the removal
-    now = asyncio.get_running_loop().time
-    deadline, goal, hopeless, has_reported = now() + wait_ms / 1000, 0, 0, False
-    while True:
-        try:
-            nodes = (await client.cluster.status()).members
-            copying = {one.id: one.history_copy for one in await client.cluster.diagnose()}
-        except PermissionDeniedError as error:
-            raise CommandError(
-                f"{leaving} was not removed, because the run history cannot be checked: {error}. "
-                "Use credentials that may read the cluster's status, or pass --force"
-            ) from error
-        # A node knows what its history lacks only once it has caught up with the log.
-        goal = goal or max(one.commit_index for one in nodes)
-        lacks = {one.id: _history_lack(one, goal, copying) for one in nodes if one.id != leaving}
-        if not all(lacks.values()):
-            return
-        why = "; ".join(f"{node_id}: {lack}" for node_id, lack in lacks.items())
-        problem = f"no other member has a complete run history ({why})"
-        can_copy = leaving in copying and len(copying) > 1
-        hopeless = 0 if can_copy else hopeless + 1
-        if hopeless >= _HOPELESS_POLLS or now() >= deadline:
-            down = "the other members" if leaving in copying else leaving
-            remedy = "Run the command again to keep waiting" if can_copy else f"Start {down} again"
-            raise CommandError(
-                f"{leaving} was not removed: {problem}. {remedy}, or pass --force to lose the "
-                f"runs that only {leaving} has"
-            )
-        if not has_reported:
-            note(f"waiting to remove {leaving}: {problem}")
-            has_reported = True
-        await asyncio.sleep(_POLL_S)
-
-
-def _history_lack(node: MemberStatus, goal: int, copying: Mapping[str, str]) -> str:
-    """Return why the run history of a node may be incomplete, or ""."""
-    if not node.reachable or node.id not in copying:
-        return "not reachable"
-    return "catching up with the log" if node.applied_index < goal else copying[node.id]
 
 
 def check_addresses(address: str, peer_address: str) -> None:

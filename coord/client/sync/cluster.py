@@ -76,14 +76,21 @@ class Cluster:
         FailedPreconditionError if it cannot be promoted."""
         return self._loop.run(self._inner.promote_member(node_id, timeout_ms=timeout_ms))
 
-    def remove_member(self, node_id: str, *, timeout_ms: Duration | None = None) -> list[Member]:
+    def remove_member(
+        self, node_id: str, *, force: bool = False, timeout_ms: Duration | None = None
+    ) -> list[Member]:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
-        Raises NotFoundError for an unknown node, and FailedPreconditionError if the cluster would
-        lose its quorum. The call is not retried if its outcome is unknown; check `members` in that
-        case."""
-        return self._loop.run(self._inner.remove_member(node_id, timeout_ms=timeout_ms))
+        The call first waits up to the timeout until another member has a complete copy of the run
+        history. `force` skips that, and loses the runs that only this node has.
+
+        Raises NotFoundError for an unknown node, and FailedPreconditionError if there is no such
+        copy or the cluster would lose its quorum. The call is not retried if its outcome is
+        unknown; check `members` in that case."""
+        return self._loop.run(
+            self._inner.remove_member(node_id, force=force, timeout_ms=timeout_ms)
+        )
 
     def level(self, *, timeout_ms: Duration | None = None) -> FeatureLevel:
         """Return the cluster's feature level and the highest level that each member supports. The

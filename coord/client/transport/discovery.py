@@ -37,7 +37,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from coord.client.transport.access import Access
-from coord.client.transport.channel import ClientMethod, Connection
+from coord.client.transport.channel import Connection
 from coord.client.transport.clusters import identity
 from coord.client.transport.clusters.identity import Identity, clusters_of, identity_of
 from coord.client.transport.elections import ELECTION_WAIT_S, ElectionWatch, SuccessorPolls
@@ -47,8 +47,6 @@ from coord.client.transport.patience import CROWD, MAX_CROWDING, MAX_SLOWNESS
 from coord.common import clock
 from coord.common.durations import backoff
 from coord.pb import cluster_pb2 as pb
-
-STATUS = ClientMethod("/coord.v1.Cluster/Status", pb.StatusRequest, pb.StatusResponse, bulky=True)
 
 PROBE_WAIT_S = 1.0
 PROBE_TIMEOUT_S = 15.0
@@ -630,17 +628,13 @@ class Discovery:
                 connection.barred = identity.other_cluster(address, identity_of(status), own)
 
     async def _learn_members(self) -> None:
-        newest_first = sorted(self._statuses.items(), key=lambda one: -one[1].member.applied_index)
-        for address, status in newest_first[:2]:
-            try:
-                members = status.member_addresses or await self._members_of_old_node(address)
-            except CoordError:
-                continue
-            if status.member_addresses and not self._members_known:
-                self._ask_members_later()
-            self._members_known = True
-            await self._add_members(members, status.cluster_id)
+        if not self._statuses:
             return
+        newest = max(self._statuses.values(), key=lambda one: one.member.applied_index)
+        if not self._members_known:
+            self._ask_members_later()
+        self._members_known = True
+        await self._add_members(newest.member_addresses, newest.cluster_id)
 
     async def _add_members(self, addresses: Iterable[str], cluster_id: str) -> None:
         new = [address for address in addresses if address and address not in self._connections]
@@ -661,11 +655,6 @@ class Discovery:
 
     def _ask_members_later(self) -> None:
         self._ask_members_at_s = clock.now_s() + _ASK_MEMBERS_EVERY_S * self.crowding
-
-    async def _members_of_old_node(self, address: str) -> list[str]:
-        """Status is expensive, because the node calls every other member."""
-        reply = await self._connections[address].call(STATUS, pb.StatusRequest(), PROBE_WAIT_S)
-        return [member.address for member in reply.members]
 
 
 def _spawn(job: Coroutine[Any, Any, None]) -> asyncio.Task[None]:

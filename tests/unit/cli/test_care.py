@@ -313,16 +313,16 @@ def with_histories(cli: Cli, copying: dict[str, str], behind: str = "") -> None:
 @pytest.mark.parametrize(
     ("copying", "options", "words"),
     [
-        ({"n1": "", "n2": "copying from n1"}, ["--wait-ms", "1"], "n3: not reachable). Run the"),
+        ({"n1": "", "n2": "copying from n1"}, ["--wait-ms", "1"], "n3: not reachable). Try"),
         ({"n1": "", "n3": ""}, ["--wait-ms", "1"], "n3: catching up with the log"),
-        ({"n2": "cannot copy from n1"}, [], "Start n1 again, or pass --force"),
+        ({"n2": "cannot copy from n1"}, [], "Start n1 again, or force the removal"),
         ({"n1": ""}, [], "Start the other members again"),
     ],
 )
 def test_the_only_complete_run_history_is_removed_only_by_force(
     cli: Cli, monkeypatch: pytest.MonkeyPatch, copying: dict, options: list[str], words: str
 ) -> None:
-    monkeypatch.setattr("coord.cli.cluster.member._POLL_S", 0)
+    monkeypatch.setattr("coord.client.history_copies._POLL_S", 0)
     cli.client.replies |= {"cluster.members": MEMBERS, "cluster.remove_member": MEMBERS[1:]}
     with_histories(cli, copying, behind="n3")
     result = cli("member", "remove", "n1", *options)

@@ -9,8 +9,8 @@ import grpc
 import pytest
 
 from coord.client import BusyError, Client
+from coord.client.cluster import STATUS
 from coord.client.kv import PUT, RANGE
-from coord.client.transport.discovery import STATUS
 from coord.client.transport.liveness import NODE_STATUS
 from tests.support.client import Behaviour, FakeNode, fake_cluster, never_applied, path_of, refuse
 from tests.support.virtual_time import now_s, on_virtual_time
@@ -57,7 +57,7 @@ async def test_a_leader_that_serves_other_calls_is_neither_probed_nor_left(delay
             await asyncio.wait({write}, timeout=0.3)
         await write
         assert [node.count(PUT) for node in nodes] == [attempts, 0]
-        assert nodes[0].count(NODE_STATUS) == 1
+        assert nodes[0].count(NODE_STATUS) == 1 + delay_s // 5  # it asks for new members every 5 s
         assert [one.wait_ms for one in nodes[1].calls[NODE_STATUS.path]].count(0) == 1
 
 
