@@ -223,6 +223,15 @@ def _quorum(evidence: Evidence) -> Iterator[Result]:
             "and restore it.",
         )
         return
+    if not any(one.term or one.role != "learner" for one in up):
+        yield Result(
+            Status.PROBLEM,
+            f"no leader, and no reachable node has a cluster's data; {summary}",
+            "If other members have the data, start them. For a new cluster, stop one node, run "
+            "`coord bootstrap` for its data directory, and start it again. If all disks are lost, "
+            "see `coord backup restore --help`.",
+        )
+        return
     if not evidence.has_leader:
         yield Result(
             Status.PROBLEM,
@@ -271,7 +280,8 @@ def _split_brain(evidence: Evidence) -> Iterator[Result]:
     if len(histories) > 1:
         groups = [
             ", ".join(f"{node} at {address}" for address, node in one.nodes.items())
-            + f" (revision {one.revision})"
+            + f" (revision {one.revision}"
+            + (f", and {one.unapplied:,} more in the log)" if one.unapplied > 0 else ")")
             for one in histories
         ]
         yield Result(

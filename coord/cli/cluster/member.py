@@ -73,7 +73,8 @@ async def add(
     async with cli.client() as client:
         members = await client.cluster.add_member(node, address, peer_address)
         if promote:
-            _say_how_to_start(cli, node, address, peer_address)
+            if _is_learner(members, node):
+                _say_how_to_start(cli, node, address, peer_address)
             members = await client.cluster.promote_member(node, timeout_ms=wait_ms)
     _show(cli, members)
 
@@ -134,8 +135,8 @@ async def replace(
             with suppress(NotFoundError):  # an earlier run's removal has been committed since
                 await client.cluster.remove_member(old, force=True)
             _say(cli, f"{old} was removed")
-        await client.cluster.add_member(new, address, peer_address)
-        _say_how_to_start(cli, new, address, peer_address)
+        if _is_learner(await client.cluster.add_member(new, address, peer_address), new):
+            _say_how_to_start(cli, new, address, peer_address)
         _show(cli, await client.cluster.promote_member(new, timeout_ms=wait_ms))
 
 
@@ -181,6 +182,10 @@ def check_replacement(
             f"removed, continue with {add}"
         )
     return old in known
+
+
+def _is_learner(members: Sequence[Member], node: str) -> bool:
+    return any(member.id == node and member.learner for member in members)
 
 
 def _say_how_to_start(cli: Remote, node: str, address: str, peer_address: str) -> None:

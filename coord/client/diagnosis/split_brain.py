@@ -30,10 +30,14 @@ Call = Callable[[str, ClientMethod[Any, Any]], Awaitable[Any]]
 
 
 class History(NamedTuple):
-    """The nodes that share a history, as IDs by address, and the highest revision among them."""
+    """The nodes that share a history, as IDs by address, and the highest revision among them.
+
+    A node that restarts without a leader applies nothing after its snapshot, so its revision is too
+    low. `unapplied` counts the log entries that none of the nodes has applied."""
 
     nodes: Mapping[str, str]
     revision: int
+    unapplied: int = 0
 
 
 class Comparison(NamedTuple):
@@ -150,9 +154,12 @@ class Survey:
 
     def _history_of(self, group: Collection[str]) -> History:
         ordered = sorted(group, key=lambda address: (self._nodes[address].member.id, address))
+        nodes = [self._nodes[address] for address in group]
         return History(
             {address: self._nodes[address].member.id for address in ordered},
-            max(self._nodes[address].revision for address in group),
+            max(node.revision for node in nodes),
+            max(node.log_last_index for node in nodes)
+            - max(node.member.applied_index for node in nodes),
         )
 
 

@@ -339,7 +339,8 @@ def test_an_interrupted_replacement_is_taken_up_again(cli: Cli) -> None:
         "cluster.add_member": MEMBERS,
         "cluster.promote_member": MEMBERS,
     }
-    assert cli("member", "replace", "n1", "n9", *NEW).code == 0
+    result = cli("member", "replace", "n1", "n9", *NEW)
+    assert (result.code, "is a learner" in result.out) == (0, False)  # it was promoted meanwhile
     assert names(cli)[1:] == ["cluster.add_member", "cluster.promote_member"]
 
 

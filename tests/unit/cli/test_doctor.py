@@ -117,13 +117,20 @@ def schedule(next_in_days: float, **changes: Any) -> Any:
 
 DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
 PLAIN = (make_member(1, role="leader"),)
-SPLIT = Comparison((History({"b:1": "n2", "c:1": "n3"}, 90), History({"a:1": "n1"}, 2)))
+SPLIT = Comparison((History({"b:1": "n2", "c:1": "n3"}, 90), History({"a:1": "n1"}, 2, 400)))
+EMPTY = tuple(replace(one, role="learner", term=0) for one in evidence().status.members)
 FAULTS = [
     (
         "split-brain",
         WARNING,
-        "n2 at b:1, n3 at c:1 (revision 90); n1 at a:1 (revision 2)",
+        "n2 at b:1, n3 at c:1 (revision 90); n1 at a:1 (revision 2, and 400 more in the log)",
         evidence(comparison=SPLIT),
+    ),
+    (
+        "quorum",
+        PROBLEM,
+        "no reachable node has a cluster's data",
+        evidence(status={"leader": "", "members": EMPTY}),
     ),
     ("tokens", WARNING, "token k1 of user shop expires in 2 d", evidence(tokens=[token(2.9)])),
     ("tokens", WARNING, "has expired", evidence(tokens=[token(-0.1), token(20, "other")])),
