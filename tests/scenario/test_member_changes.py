@@ -51,6 +51,20 @@ def test_a_rebuilt_node_votes_although_its_disk_never_has_the_latest_commit() ->
     assert slow.up().role is Role.FOLLOWER
 
 
+def test_a_rebuilt_node_votes_although_its_snapshots_stay_ahead_of_its_disk() -> None:
+    scenario = started(3)
+    scenario.run("stop n3 ; wipe n3 ; start n3")
+    admit(scenario, "n3")
+    slow = scenario.cluster.nodes["n3"]
+    for _ in range(10):
+        written = slow.up().log.write_sequence
+        scenario.run("propose n1 x ; stabilize n1 n2 ; " * 3 + "tick 100ms ; stabilize n1 n2")
+        scenario.run("deliver n1 n3 ; deliver n3 n1 ; deliver n1 n3 ; snapshot n3")
+        sync_up_to(slow, written)
+        assert slow.up().log.synced_index < slow.up().log.first_index
+    assert has_joined(scenario, "n3")
+
+
 def test_a_heartbeat_without_a_commit_index_sets_no_goal() -> None:
     scenario = RaftScenario()
     scenario.run("cluster nodes=3 leader=n1 batch=1 ; propose n1 x ; propose n1 y ; stabilize")

@@ -60,6 +60,7 @@ class JoinProtocol:
         self._founds_at = self._now() + context.settings.bootstrap_wait_s
         self._told = (0, 0)  # term and commit index of the leader's appends
         self._goal: int | None = None  # the commit index to catch up with, once it is fixed
+        self._term_seen_at = (0, 0)  # see `_term_at`
         self._applicants: dict[str, int] = {}  # the peers to notify, and their nonces
         self._unconfirmed: dict[str, float] = {}  # see `joining_peers`; time of the last question
         self.handlers: dict[str, Callable[[str, Message], None]] = {
@@ -168,12 +169,22 @@ class JoinProtocol:
             return False
         goal = told if self._goal is None else self._goal
         reached = min(told, log.synced_index)
-        if not has_caught_up(goal, log.term_at(reached), term, reached):
+        if not has_caught_up(goal, self._term_at(reached), term, reached):
             return False
         records = (one.founders for one in (leader, *self._answers.values()) if one.votes)
         self._begin_to_vote(replace(self._own.stored, founders=next(filter(None, records), ())))
         self._context.count_by_founders(leader.membership)
         return True
+
+    def _term_at(self, index: int) -> int | None:
+        """Return the term of an entry, also if a snapshot has compacted it since this node saw an
+        entry of that term. Snapshots can stay ahead of a slow disk for as long as clients write."""
+        log = self._log
+        last_term = log.term_at(log.last_index) or 0
+        if last_term != self._term_seen_at[0]:
+            self._term_seen_at = (last_term, log.last_index)
+        term, since = self._term_seen_at
+        return term if since <= index <= log.last_index else log.term_at(index)
 
     def _learn_founders(self, voter: Facts) -> None:
         """Take what this voter lacks from another one: the addresses of founders that are not in

@@ -195,6 +195,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _MEMBERSHIP,
     ),
     mutant(
+        "compaction-hides-the-end-of-joining",
+        "coord/replication/raft/membership/join_protocol.py",
+        "self._term_at(reached)",
+        "log.term_at(reached)",
+        "tests/scenario/test_member_changes.py",
+    ),
+    mutant(
+        "uncommitted-change-is-reported-as-done",
+        "coord/node/rpc/services/members.py",
+        " and any(map(is_result, committed))",
+        "",
+        "tests/integration/test_member_answers.py",
+    ),
+    mutant(
         "silence-passes-for-joining",
         "coord/replication/raft/membership/reconfiguration.py",
         "lately and peer_id not in self._joining.joining_peers()",
