@@ -39,7 +39,7 @@ from coord.replication.raft.vitals.exchange import INTERVAL_S
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from coord.storage.wal import DiskFullError, SnapshotMeta, SnapshotStore, SnapshotWriter, VoteFile
-from coord.storage.wal.vote import COPY_BYTES
+from coord.storage.wal.vote import COPY_BYTES, Vote
 
 SEGMENT_BYTES = 4096
 DISK_RETRY_S = 0.2
@@ -512,15 +512,19 @@ class HardenedNode(SimNode):
         return self.replica is not None and self.replica.own_join.votes
 
     def stored_vote(self) -> tuple[int, str | None]:
+        vote = self.durable_vote()
+        return (vote.term, vote.voted_for) if vote is not None else (0, None)
+
+    def durable_vote(self) -> Vote | None:
+        """Return the content of the vote file that is certain to survive a power cut."""
         path = f"{DIRECTORY}/vote"
         data = self.disk.durable(path)
         if data is None:
-            return 0, None
+            return None
         survivor = SimDisk()
         survivor.mkdir(DIRECTORY)
         survivor.put(path, data)
-        vote = VoteFile(survivor, path).load()
-        return (vote.term, vote.voted_for) if vote is not None else (0, None)
+        return VoteFile(survivor, path).load()
 
     def rot(self, where: float) -> bool:
         """Damage a sealed segment, a snapshot or the vote. The last segment is excluded, because

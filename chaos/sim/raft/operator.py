@@ -14,6 +14,7 @@ from chaos.sim.raft.stage import RaftStage
 from chaos.sim.rare_states import RareState
 from chaos.sim.world import PROGRESS_S
 from coord.replication.port import AddLearner, MembershipChange, Promote, Remove
+from coord.storage.wal import Standing
 
 _STEP_S: Final = 0.6  # after which the operator gives up one step of a procedure
 _RETRY_S: Final = 0.02
@@ -101,8 +102,8 @@ class Operator:
 
     def grow_with_slow_disk(self, sync_s: float) -> None:
         """Add a node whose syncs all take about this long, under writes that are more frequent, and
-        promote it as early as the leader allows. Check that it joins, and that it still votes after
-        a power cut at its promotion."""
+        promote it as early as the leader allows. Check that it joins, and that it has stored that by
+        its promotion, at which it loses power."""
         stage = self._stage
         stage.serve([])
         if not self._complete(self.begin_adding):
@@ -122,10 +123,11 @@ class Operator:
                 writes += 1
             stage.wait(sync_s / 8)
         else:
+            vote = node.durable_vote()
+            if vote is None or vote.join_state.standing is not Standing.VOTES:
+                raise Violation(f"{name} was promoted before it had stored that it votes")
             stage.kill(node, power_loss=True)
             stage.start(node)
-            if node.alive and not node.takes_part():
-                raise Violation(f"{name} was promoted before it had stored that it votes")
         stage.serve([])
 
     def remove_deposed_leader(self, writes: int) -> None:
