@@ -36,6 +36,7 @@ from typing import Any
 
 from chaos.sim.admission import Admission
 from chaos.sim.nodes.base import Entry, SimNode
+from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.run_locks import LockChecks
@@ -316,13 +317,18 @@ class Invariants:
         if node.leads() and node.uncommitted_changes() > 1:
             raise Violation(f"{node.node_id} has overlapping changes of the members under way")
 
-    def removed(self, node_id: str) -> bool:
-        """Return whether the node was removed at some time."""
-        listed = [
-            any(member.node_id == node_id for member in members)
-            for _, (_, members) in sorted(self.memberships.items())
-        ]
-        return not all(listed)
+    def removed(self, node: SimNode) -> bool:
+        """Return whether a running node may take itself for removed: a committed list omits it, and
+        is not older than the committed list by which the node counts."""
+        since = 0
+        if isinstance(node, HardenedNode) and node.replica is not None:
+            own = node.membership.index
+            term, _ = self.memberships.get(own, (-1, ()))
+            since = own if node.replica.log.term_at(own) in (term, None) else 0  # None: compacted
+        return any(
+            index >= since and all(member.node_id != node.node_id for member in members)
+            for index, (_, members) in self.memberships.items()
+        )
 
     # The end
 

@@ -438,8 +438,9 @@ class World:
         self.faults.restart_later(node)
 
     def node_failed(self, node: SimNode, error: Exception) -> None:
+        is_removed = isinstance(error, RemovedFromClusterError) and self.invariants.removed(node)
         self.kill(node, power_loss=False)
-        if isinstance(error, RemovedFromClusterError) and self.invariants.removed(node.node_id):
+        if is_removed:
             self.note(f"{node.node_id} stopped itself: {error}")
             self.faults.restart_later(node)  # it may be a member again, or may become one soon
         elif isinstance(error, SyncFailedError) and self.faults.may_fail_sync(node):

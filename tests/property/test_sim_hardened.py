@@ -7,13 +7,15 @@ from typing import Any
 
 import pytest
 
-from chaos.sim.plan import PROFILES, make_plan
+from chaos.sim.plan import LEADER, PROFILES, Fault, make_plan
+from chaos.sim.raft.plan import FOLLOWER, SUBJECT, empty_plan
 from chaos.sim.runner import run_one
 from chaos.sim.search import search_plan
 from chaos.sim.world import World
 from coord.core.auth.queries import guarded
 from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.tasks.records import serial_of
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from tests.support.effort import seeds
 from tests.support.sim import run_seed, told
 
@@ -21,8 +23,6 @@ from tests.support.sim import run_seed, told
 # must stay clean: (seed, nodes, profile).
 FOUND: list[tuple[int, int, str | None]] = [
     (46, 3, "bad-starts"),  # killed between a failed sync and the cut of what it left
-    (222, 3, "changes"),  # a removed node, added again, is told late of its removal and stops
-    (516, 3, "changes"),
     # A leader commits what it has not synced in the tick in which it gives up.
     (521, 3, "full-disks"),
     (586, 3, "full-disks"),
@@ -107,6 +107,32 @@ def test_every_profile_is_clean(profile: str, seed: int) -> None:
 def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None) -> None:
     report = run_seed(seed, nodes=nodes, profile=profile, level=LOWEST_LEVEL)
     assert report.failure is None, told(report)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [2, 3])
+def test_a_node_that_was_added_again_ignores_a_late_notice_of_its_removal(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leader that removed it is frozen while its successor adds it again, and then answers."""
+    faults = (
+        Fault(0.0, "remove_node", (FOLLOWER,)),
+        Fault(0.1, "isolate", (LEADER,)),
+        Fault(0.0, "stall", (LEADER,), 3.0),
+        Fault(1.0, "add_learner"),
+        Fault(0.0, "heal", (SUBJECT,)),
+        Fault(0.3, "pause"),
+    )
+    plan = replace(empty_plan(seed, nodes=4), spares=0, faults=faults)
+    report = run_one(plan)
+    assert report.failure is None, told(report)
+    is_current = Reconfiguration._is_current
+    monkeypatch.setattr(
+        Reconfiguration,
+        "_is_current",
+        lambda self, *notice: self._context.own_join.votes or is_current(self, *notice),
+    )
+    assert "stopped itself: RemovedFromClusterError" in (run_one(plan).failure or "")
 
 
 @pytest.mark.slow
