@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from chaos.sim import admission
 from chaos.sim.plan import make_plan
 from chaos.sim.runner import run_one
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -27,3 +28,11 @@ def failure_of(seed):
 def test_a_step_that_is_left_out_is_caught(monkeypatch, owner, broken, failure):
     monkeypatch.setattr(owner, broken, lambda *_: None)
     assert any(failure in (failure_of(seed) or "") for seed in range(5))
+
+
+@pytest.mark.slow
+def test_tasks_at_different_depths_do_not_share_the_slots_of_a_key(monkeypatch):
+    plan = make_plan(744923698667, profile="children", level=14).keeping((1, 4))
+    assert run_one(plan).failure is None
+    monkeypatch.setattr(admission, "at_depth", lambda key, depth: key)
+    assert run_one(plan).failure is not None
