@@ -102,8 +102,8 @@ class Operator:
 
     def grow_with_slow_disk(self, sync_s: float) -> None:
         """Add a node whose syncs all take about this long, under writes that are more frequent, and
-        promote it as early as the leader allows. Check that it joins, and that it has stored that by
-        its promotion, at which it loses power."""
+        promote it as early as the leader allows. Check that it joins, and that its vote file says
+        so by its promotion, at which it loses power."""
         stage = self._stage
         stage.serve([])
         if not self._complete(self.begin_adding):

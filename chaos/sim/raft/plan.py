@@ -122,17 +122,30 @@ class _Writer:
         self._add("write", at_s=0.1)
         self._upset()
 
+    def _lost_volume(self) -> None:
+        """Start a member without its disk and with any `members`, mostly out of the others' reach.
+        That may end the run at a limit, so no episode follows."""
+        rng = self._rng
+        self._add("serve")
+        self._add("pick", ANY)
+        self._add(rng.choice(_CONFIGURATIONS), SUBJECT)
+        self._add(rng.choice(("isolate", "isolate", "isolate", "hold_to")), SUBJECT)
+        self._add("new_disk", SUBJECT)
+        self._add("pause", at_s=rng.uniform(0.3, 1))
+
     def finale(self) -> None:
-        """Sometimes add a member from another cluster, or a change of members that has to finish
-        under adverse conditions."""
+        """Sometimes add a member from another cluster, a change of members that has to finish under
+        adverse conditions, or a member that starts alone without its disk."""
         rng = self._rng
         if not self._draws(0.6):
             self._earlier_directory()
             return
         if self._draws(0.15):
             self._add("remove_deposed", amount=rng.randint(0, 20))
-        if self._draws(0.15):
-            self._add("slow_join", amount=rng.choice((0.03, 0.1, 0.3, 2.0)))
+        if self._draws(0.3):
+            self._add("slow_join", amount=rng.choice((0.03, 0.1, 0.3, 1.5, 2.0)))
+        if self._draws(0.5):
+            self._lost_volume()
 
     def _maintain(self) -> None:
         """Do what an operator does to a healthy cluster, which one node may miss."""
