@@ -155,7 +155,8 @@ class JoinProtocol:
             case Follow(term):
                 self._engine.observe_term(term)
                 history_id = keep_one_history(self._answers, self._known)
-                self._set(replace(own, standing=Standing.FOLLOWS, history_id=history_id))
+                admitted = replace(own, standing=Standing.FOLLOWS, history_id=history_id)
+                self._set(replace(admitted, founders=()))  # any that it chose are not this leader's
             case BeginToVote():
                 self._begin_to_vote(own)
         return True

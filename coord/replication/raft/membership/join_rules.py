@@ -24,6 +24,8 @@ Admission. The leader appends an entry when the node asks, and admits the node o
 committed, which happens without it. Every candidate that has one of the node's lost votes lacks
 that entry, so it can no longer win a later term. The node adopts the leader's term and follows.
 None of this depends on who the node believes the members to be. A new learner takes the same path.
+An admitted node discards any founders that it chose. They are not those of the leader's cluster, or
+it would already vote, and their agreement must not let it vote in this one.
 
 Catching up. The node may vote once its log durably holds everything up to a commit index that a
 leader sent after the admission, and a committed entry of that leader's own term. The log then holds
