@@ -59,6 +59,8 @@ class RaftNode:
         self.members = members
         self.settings = settings
         self.disk = SimDisk()
+        self.lost_disk: SimDisk | None = None  # the first one
+        self.may_found = True  # even on a new disk, which is the worst case
         self.machine = LogMachine()
         self.time_ms = 1_000
         self.first_run = EARLIEST_WALL_MS  # that of a new disk is a little later
@@ -92,7 +94,7 @@ class RaftNode:
             self.node_id,
             self.members,
             self.settings,
-            replace(storage.boot, may_found=True),  # even on a new disk, which is the worst case
+            replace(storage.boot, may_found=self.may_found),
             self.machine,
             self,
             self,
@@ -110,6 +112,7 @@ class RaftNode:
         self.disk.revive()
 
     def lose_disk(self) -> None:
+        self.lost_disk = self.lost_disk or self.disk
         self.disk = SimDisk()
 
     def up(self) -> Replica:

@@ -23,7 +23,9 @@
     disconnect n1 n2            the connections break, which both notice
     heal                        everything works again
     stop, start, restart n1     what was not synced is lost; `wipe n1`: so is the disk
-                                (`late-clock`: and the wall clock is wrong)
+                                (`late-clock`: and the wall clock is wrong). The new disk has the
+                                permission to found a cluster, except with `no-bootstrap`
+    put-back n1                 the stopped node gets back the first disk that it lost
     disk-full n1, disk-free n1, snapshot n1
     status [n1 ...], log [n1 ...]
 
@@ -122,12 +124,19 @@ class RaftScenario:
         self.start(arguments)
 
     def wipe(self, arguments: list[str]) -> None:
-        ids = [word for word in arguments if word != "late-clock"]
+        ids = [word for word in arguments if word not in ("late-clock", "no-bootstrap")]
         for node in self._some(ids):
             assert node.replica is None, "stop it first"
             node.lose_disk()
-            if ids != arguments:
+            node.may_found = "no-bootstrap" not in arguments
+            if "late-clock" in arguments:
                 node.first_run = 0
+
+    def put_back(self, arguments: list[str]) -> None:
+        for node in self._some(arguments):
+            assert node.replica is None, "stop it first"
+            assert node.lost_disk is not None, "wipe it first"
+            node.disk, node.lost_disk = node.lost_disk, None
 
     def disk_full(self, arguments: list[str]) -> None:
         for node in self._some(arguments):
@@ -287,6 +296,7 @@ COMMANDS: dict[str, Callable[[RaftScenario, list[str]], None]] = {
     "start": RaftScenario.start,
     "restart": RaftScenario.restart,
     "wipe": RaftScenario.wipe,
+    "put-back": RaftScenario.put_back,
     "disk-full": RaftScenario.disk_full,
     "disk-free": RaftScenario.disk_free,
     "wait": RaftScenario.wait,

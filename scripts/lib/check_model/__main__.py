@@ -12,9 +12,19 @@ from pathlib import Path
 from scripts.lib.check_model.searches import COUNTEREXAMPLES, LONG, RULES, SHORT, Search
 from scripts.lib.check_model.verifier import Result, Verifier, VerifierError
 
-_ROW = "{:<24}{:>6}{:>8}{:>7}{:>11}  {:<13}{:>11}{:>8}  {}"
+_ROW = "{:<24}{:>6}{:>8}{:>7}{:>11}{:>11}{:>10}  {:<13}{:>11}{:>8}  {}"
 _HEADER = _ROW.format(
-    "START", "TERMS", "CHANGES", "WRITES", "LOST DISKS", "WITHOUT", "STATES", "TIME", "RESULT"
+    "START",
+    "TERMS",
+    "CHANGES",
+    "WRITES",
+    "LOST DISKS",
+    "BOOTSTRAPS",
+    "OLD DISKS",
+    "WITHOUT",
+    "STATES",
+    "TIME",
+    "RESULT",
 )
 
 
@@ -48,6 +58,8 @@ def _print_row(result: Result, *, with_steps: bool) -> None:
         bounds.max_changes,
         bounds.max_writes,
         bounds.max_lost_disks,
+        bounds.max_bootstraps,
+        bounds.max_old_disks,
         result.search.without or "-",
         f"{result.states:,}",
         f"{result.duration_s:.1f} s",

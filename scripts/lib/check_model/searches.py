@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
-SAFETY = ("one_leader_per_term", "no_entry_lost", "one_history")
+SAFETY = ("one_leader_per_term", "no_entry_lost", "acks_are_true", "one_history")
 PROGRESS = ("majority_can_elect", "catching_up_ends")
 
 
@@ -14,6 +14,7 @@ class Bounds:
 
     The nodes that are neither voters nor learners start empty. If there are voters, the first one
     leads in term 1. `max_writes` counts the entries that are neither a leader's first nor a change.
+    `max_old_disks` counts the nodes that start on their directory of an earlier cluster.
     """
 
     nodes: int
@@ -23,6 +24,8 @@ class Bounds:
     max_changes: int
     max_writes: int
     max_lost_disks: int
+    max_bootstraps: int = 0
+    max_old_disks: int = 0
 
     @property
     def start(self) -> str:
@@ -47,7 +50,11 @@ class Search:
         return {**asdict(self.bounds), **rules, "checks_progress": int(self.violates != SAFETY)}
 
 
-_FOUNDING = Bounds(3, 0, 0, max_term=1, max_changes=0, max_writes=0, max_lost_disks=2)
+_FOUNDING = Bounds(3, 0, 0, max_term=2, max_changes=1, max_writes=0, max_lost_disks=2)
+_THREE = Bounds(3, 3, 0, max_term=2, max_changes=0, max_writes=1, max_lost_disks=2)
+_FOUNDED_ONCE = replace(_FOUNDING, max_bootstraps=1)
+_FOUNDED_AGAIN = replace(_THREE, max_bootstraps=1)
+_OLD_DISKS = replace(_THREE, max_changes=1, max_old_disks=2)
 _ALONE = Bounds(4, 1, 0, max_term=2, max_changes=3, max_writes=0, max_lost_disks=1)
 _REBUILD = Bounds(3, 3, 0, max_term=3, max_changes=1, max_writes=1, max_lost_disks=2)
 _GROWTH = Bounds(4, 3, 0, max_term=2, max_changes=3, max_writes=0, max_lost_disks=1)
@@ -64,14 +71,19 @@ COUNTEREXAMPLES = (
     Search(_REBUILD, "record", SAFETY),
     Search(_GROWTH, "guests", PROGRESS),
     Search(_LEARNER, "hold", PROGRESS),
-    Search(_FOUNDING, "listen", SAFETY),
-    Search(_FOUNDING, "incarnations", SAFETY),
+    Search(_FOUNDED_ONCE, "permission", SAFETY),
+    Search(_FOUNDED_AGAIN, "listen", SAFETY),
+    Search(_FOUNDED_ONCE, "incarnations", SAFETY),
+    Search(_OLD_DISKS, "history-id", SAFETY),
+    Search(_FOUNDED_AGAIN, "abandon", SAFETY),
 )
 RULES = tuple(search.without for search in COUNTEREXAMPLES if search.without)
 
 SHORT = (
-    _FOUNDING,
-    Bounds(3, 0, 0, max_term=2, max_changes=1, max_writes=0, max_lost_disks=1),
+    _FOUNDED_ONCE,
+    replace(_FOUNDING, max_term=1, max_changes=0, max_bootstraps=2),
+    _FOUNDED_AGAIN,
+    _OLD_DISKS,
     _ALONE,
     _REBUILD,
     _GROWTH,
@@ -80,7 +92,9 @@ SHORT = (
     Bounds(4, 4, 0, max_term=3, max_changes=1, max_writes=0, max_lost_disks=1),
 )
 LONG = (
-    Bounds(3, 0, 0, max_term=2, max_changes=1, max_writes=0, max_lost_disks=2),
+    replace(_FOUNDING, max_bootstraps=2),
+    replace(_FOUNDED_AGAIN, max_changes=2),
+    replace(_OLD_DISKS, nodes=4, max_changes=2),
     Bounds(4, 1, 0, max_term=2, max_changes=4, max_writes=0, max_lost_disks=1),
     Bounds(3, 3, 0, max_term=3, max_changes=2, max_writes=2, max_lost_disks=2),
     Bounds(4, 3, 0, max_term=2, max_changes=3, max_writes=1, max_lost_disks=1),

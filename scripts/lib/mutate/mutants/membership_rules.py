@@ -77,6 +77,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if False:",
         _SCENARIOS,
     ),
+    mutant(
+        "without-permission",
+        _RULES,
+        "if may_found or any(answers[peer].founders for peer in peers):",
+        "if True:",
+        _SCENARIOS,
+    ),
     mutant("without-listen", _RULES, "    if callers:", "    if False:", _SCENARIOS),
     mutant(
         "without-incarnations",
@@ -85,4 +92,12 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "dict.fromkeys(known.voters, 1)",
         _SCENARIOS,
     ),
+    mutant(
+        "without-history-id",
+        f"{_RAFT}/replica.py",
+        "check_history(message, history_id)",
+        "pass",
+        _SCENARIOS,
+    ),
+    mutant("without-abandon", _PROTOCOL, "replace(admitted, founders=())", "admitted", _SCENARIOS),
 )
