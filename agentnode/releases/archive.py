@@ -70,6 +70,12 @@ class Manifest:
     def is_pinned(self) -> bool:
         return self.format == PINNED_FORMAT
 
+    @property
+    def is_spared(self) -> bool:
+        """Whether an earlier release of coord has stored it. Only its Python shows that, because a
+        worker of 0.9.0 rejects a manifest with a new field."""
+        return tuple(map(int, self.python.split("."))) < (3, 15)
+
     @cached_property
     def encoded(self) -> bytes:
         fields = asdict(self)

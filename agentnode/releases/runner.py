@@ -176,6 +176,8 @@ class ReleaseRunner:
                 raise UnusableError(f"it has no task {claim.type!r} in queue {claim.queue!r}")
             if process.has_ended:
                 return Unhandled("the process of its release has ended", delay_ms=_RETURN_MS)
+            if manifest.is_spared:  # a newer run may have been moved to it
+                held.claim = held.claim._replace(is_spared=True)
             ending = await process.run(held, services)
         finally:
             self._turns.leave(key, process)

@@ -50,7 +50,7 @@ UNLOCKED_HINT: Final = "unlocked;"
 STRICT_HINT: Final = "!strict"
 """A field of the hints that a run under the strict replay rules writes."""
 
-JOURNAL_FORMAT: Final = 6
+JOURNAL_FORMAT: Final = 7
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
 

@@ -203,6 +203,7 @@ class ClaimedTask(NamedTuple):
     is_bound: bool = False  # that release has created the task, so newer code must not run it
     under_lock: bool = False  # a caller's lock waits for this attempt if it is interrupted
     has_retry_policy: bool = False  # it was given a retry option, even one that is the default
+    is_spared: bool = False  # an earlier release has begun the run, so new refusals do not apply
 
 
 @dataclass(frozen=True, slots=True)

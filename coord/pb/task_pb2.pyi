@@ -197,7 +197,7 @@ class Gang(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., index: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class ClaimedTask(_message.Message):
-    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "max_lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers", "trace", "trace_seed", "baggage", "feeds_cache", "hedged", "has_hard_budgets", "release", "is_behind", "release_problem", "is_bound", "under_lock", "has_retry_policy", "queued_ms", "submitted_unix_ms")
+    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "max_lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers", "trace", "trace_seed", "baggage", "feeds_cache", "hedged", "has_hard_budgets", "release", "is_behind", "release_problem", "is_bound", "under_lock", "has_retry_policy", "is_spared", "queued_ms", "submitted_unix_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -248,6 +248,7 @@ class ClaimedTask(_message.Message):
     IS_BOUND_FIELD_NUMBER: _ClassVar[int]
     UNDER_LOCK_FIELD_NUMBER: _ClassVar[int]
     HAS_RETRY_POLICY_FIELD_NUMBER: _ClassVar[int]
+    IS_SPARED_FIELD_NUMBER: _ClassVar[int]
     QUEUED_MS_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
@@ -286,9 +287,10 @@ class ClaimedTask(_message.Message):
     is_bound: bool
     under_lock: bool
     has_retry_policy: bool
+    is_spared: bool
     queued_ms: int
     submitted_unix_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: _Optional[bool] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: _Optional[bool] = ..., hedged: _Optional[bool] = ..., has_hard_budgets: _Optional[bool] = ..., release: _Optional[str] = ..., is_behind: _Optional[bool] = ..., release_problem: _Optional[str] = ..., is_bound: _Optional[bool] = ..., under_lock: _Optional[bool] = ..., has_retry_policy: _Optional[bool] = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., max_lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: _Optional[bool] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., baggage: _Optional[str] = ..., feeds_cache: _Optional[bool] = ..., hedged: _Optional[bool] = ..., has_hard_budgets: _Optional[bool] = ..., release: _Optional[str] = ..., is_behind: _Optional[bool] = ..., release_problem: _Optional[str] = ..., is_bound: _Optional[bool] = ..., under_lock: _Optional[bool] = ..., has_retry_policy: _Optional[bool] = ..., is_spared: _Optional[bool] = ..., queued_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")

@@ -1,6 +1,7 @@
 """One strict task, workers with changing code for it, and the outside world that its steps see."""
 
 import asyncio
+import contextlib
 import inspect
 from collections import Counter
 
@@ -126,3 +127,13 @@ class App:
 async def app(cluster):
     world.__init__()
     return App(cluster)
+
+
+@contextlib.contextmanager
+def claiming_as_last_release():
+    """Let the cluster take the workers that claim in this block for those of 0.9.0, whose runs
+    are spared."""
+    with pytest.MonkeyPatch.context() as patch:
+        for module in ("claims", "work_link"):
+            patch.setattr(f"coord.client.tasks.{module}.JOURNAL_FORMAT", 6)
+        yield

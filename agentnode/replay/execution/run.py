@@ -126,6 +126,13 @@ class Run:
         self.unsent: list[Coroutine[Any, Any, Any]] = []  # calls that may never be awaited
         self.commands: set[asyncio.Future[None]] = set()  # one for each command that has not ended
 
+    @property
+    def is_spared(self) -> bool:
+        """Whether the run, or its code, comes from an earlier release. Such a run cannot apply a
+        remedy, so ask this before any refusal that 0.9.0 did not have. Code without a run asks
+        `held.claim.is_spared`."""
+        return self.held.claim.is_spared or not self.rules.is_strict
+
     @cached_property
     def effects(self) -> Effects:
         write = self.journal.write_in_order if self.order.is_open else self.journal.write

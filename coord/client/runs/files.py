@@ -95,6 +95,7 @@ class _Task(pydantic.BaseModel):
     cluster_time_ms: _Count = 0
     claimed_unix_ms: _Count = 0
     submitted_unix_ms: _Count = 0
+    is_spared: bool = True  # the files of earlier releases lack it
 
 
 class _Handover(pydantic.BaseModel):

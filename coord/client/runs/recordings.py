@@ -212,6 +212,7 @@ async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Re
         feature_level=first.feature_level,
         claimed_unix_ms=run.finished_unix_ms,
         submitted_unix_ms=run.submitted_unix_ms,
+        is_spared=True,  # the run history does not record it
     )
     found = Recording(claim, run.state, details.result, run.error, lacks_baggage=True)
     return found.with_journal(details.steps) if details.steps else found

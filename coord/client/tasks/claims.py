@@ -35,6 +35,7 @@ from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
 from coord.client.types import ClaimedTask
 from coord.common import clock
 from coord.common.records import dataclass
+from coord.core.base.levels import SPARING_LEVEL
 from coord.pb import task_pb2 as pb
 
 MAX_CLAIM_TASKS = 1_000
@@ -287,6 +288,7 @@ def claimed_task(
         task.is_bound,
         task.under_lock,
         task.has_retry_policy,
+        task.is_spared or task.feature_level < SPARING_LEVEL,
     )
 
 

@@ -90,6 +90,7 @@ class Context:
         "scans_left",
         "session_id",
         "session_timers",
+        "spared_through",
         "steps_left",
         "timers",
         "wall_ms",
@@ -99,6 +100,7 @@ class Context:
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
         self.level = 0  # decides the rules: see coord.core.base.levels
+        self.spared_through = 0  # the last serial below SPARING_LEVEL, once that is reached
         self.revision = 0
         self.now_ms = 0  # cluster time
         self.wall_ms = 0  # Unix time

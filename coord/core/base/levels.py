@@ -344,3 +344,5 @@ PURGED_BUDGETS_LEVEL: Final = 14
 # Level 15
 DRAWN_ID_LEVEL: Final = 15
 """A cluster whose nodes have no record of its founders draws a history ID."""
+SPARING_LEVEL: Final = 15
+"""New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""

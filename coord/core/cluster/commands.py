@@ -10,7 +10,7 @@ from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, out_of_range
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import COMPACT_TASKS_LEVEL
+from coord.core.base.levels import COMPACT_TASKS_LEVEL, SPARING_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
@@ -18,10 +18,12 @@ from coord.core.base.request import Done, EventKind
 from coord.core.base.table import Table
 from coord.core.cluster import hold, legacy
 from coord.core.cluster.state import (
+    SPARED_THROUGH,
     disk_quota_bytes,
     level_1_since,
     make_tables,
     note_level_1,
+    put_setting,
     quota_bytes,
     set_disk_quota_bytes,
     set_quota_bytes,
@@ -65,6 +67,9 @@ def raise_level(ctx: Context, tables: Table[str, int], command: RaiseLevel) -> L
     if command.level > ctx.level:
         if ctx.level < COMPACT_TASKS_LEVEL:
             note_level_1(ctx, tables)
+        if ctx.level < SPARING_LEVEL <= command.level and ctx.revision:
+            ctx.spared_through = ctx.revision
+            put_setting(tables, SPARED_THROUGH, ctx.revision)
         ctx.level = command.level
         ctx.emit(EventKind.LEVEL_RAISED, str(command.level))
     return LevelRaised(ctx.level)
@@ -160,6 +165,11 @@ RESUME: Final = CommandSpec(
 )
 
 
+def _rebuild(ctx: Context, tables: Table[str, int]) -> None:
+    ctx.spared_through = tables.get(SPARED_THROUGH) or 0
+    hold.rebuild(ctx, tables)
+
+
 def _check(state: State) -> None:
     since = level_1_since(state.settings)
     invariant(
@@ -171,7 +181,7 @@ CLUSTER: Final = Domain(
     "cluster",
     tables=make_tables,
     commands=(RAISE_LEVEL, SET_QUOTA, SET_DISK_QUOTA, RESUME),
-    rebuild=hold.rebuild,
+    rebuild=_rebuild,
     check=_check,
     size=tables_size,
     replies={17: ReplyKind(LevelRaised), 210: ReplyKind(ClusterResumed)},

@@ -3,6 +3,7 @@
 compact_after   the revision at which COMPACT_TASKS_LEVEL was reached
 quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
 disk_quota      the maximum size of the values on disk; if missing, the free space decides
+spared_through  the revision at which SPARING_LEVEL was reached, unless that is 0
 calls_since     when an upgrade let the history record model calls, in Unix milliseconds
 guarded         1 once access control is enabled; it cannot be disabled again
 
@@ -21,6 +22,7 @@ _COMPACT_AFTER: Final = "compact_after"
 _QUOTA_BYTES: Final = "quota_bytes"
 _DISK_QUOTA: Final = "disk_quota"
 CALLS_SINCE: Final = "calls_since"
+SPARED_THROUGH: Final = "spared_through"
 GUARDED: Final = "guarded"
 
 

@@ -65,6 +65,7 @@ class DeploymentTables:
             self.moves,
             self.tasks.releases.retired,
             self.tasks.releases.workflows,
+            self.tasks.spared,
         ]
 
 
@@ -77,6 +78,7 @@ def tables_size(tables: DeploymentTables) -> int:
     """Return the bytes of all rows."""
     releases = tables.tasks.releases
     rows = len(tables.moves) + len(releases.retired) + len(releases.workflows)
+    rows += tables.tasks.spared.size
     return tables.versions.size + tables.versions.declarations.size + rows * _ROW_BYTES
 
 
@@ -124,6 +126,9 @@ def check(state: State) -> None:
     invariant(releases.needed == tables.tasks.releases.needed, "uses of releases", releases.needed)
     for serial in tables.tasks.releases.workflows:
         invariant(serial in tables.flows.workflows, "a workflow with a release exists", serial)
+    for serial in tables.tasks.spared:
+        exists = serial in tables.tasks.tasks or serial in tables.flows.workflows
+        invariant(exists, "a spared run exists", serial)
     invariant(counted.uses == versions.uses, "uses of versions", (counted.uses, versions.uses))
     known = list(versions.known.values())
     invariant(versions.exist == bool(known), "versions are known to exist", versions.exist)

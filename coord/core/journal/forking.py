@@ -55,6 +55,7 @@ from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.retention import has_payload
 from coord.core.tasks.retry_policy import POLICY_FIELDS, has_retry_policy
+from coord.core.tasks.sparing import spare_like
 from coord.core.tasks.spec import TaskSpec
 
 _FORK: Final = "task_fork"
@@ -171,6 +172,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])
     note_inherited(ctx, tables.tasks, fork.serial, inherited)
+    spare_like(ctx, tables.tasks, fork.serial, source.serial)
     if command.payload is None:
         pass_on(blobs, source.serial, fork.serial, fork.payload, PAYLOAD)
     take_upload(ctx, blobs, command.payload, fork.serial, PAYLOAD)

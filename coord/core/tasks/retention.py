@@ -264,6 +264,8 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task
     leave_journal(tables, task)
     tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
+    if tables.spared.size and serial in tables.spared:
+        tables.spared.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)

@@ -11,7 +11,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
-from coord.core.base.table import Table
+from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
 from coord.core.locks.state import LockTables
@@ -97,6 +97,7 @@ class TaskTables:
         "scheduling",
         "sessions",
         "settings",
+        "spared",
         "tasks",
         "tasks_size",
         "tombstones",
@@ -145,6 +146,8 @@ class TaskTables:
         self.prefixes = OwnedPrefixes()  # and `coord.core.fences` this one
         self.events = QueueEvents()  # and `coord.core.events` these
         self.releases = Releases(scheduling)  # and `coord.core.deployments` this one
+        # And this one, by the serials of tasks and workflows: see `coord.core.tasks.sparing`.
+        self.spared: Table[int, bool] = Table("spared_runs", _spared_row, _spared_in, place=717)
         self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
@@ -201,6 +204,14 @@ class TaskTables:
         if needs.demands is not None:
             needs = needs._replace(demands=self.share(needs.demands))
         return self.share(needs)
+
+
+def _spared_row(serial: int, _: bool) -> Row:
+    return (serial,)
+
+
+def _spared_in(row: GivenRow) -> tuple[int, bool]:
+    return row[0], True
 
 
 def _note_worker_left(queues: Table[Name, Queue], ctx: Context, worker: Session) -> None:

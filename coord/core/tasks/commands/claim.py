@@ -27,6 +27,7 @@ from coord.core.tasks.pinning import follow_workflow, late_lineage, pin_at_claim
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
+from coord.core.tasks.sparing import spare_claimed
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import claim, is_overdue
 from coord.core.tasks.versioning import late_version, pin_late, pin_to_holder
@@ -51,6 +52,7 @@ class ClaimTasks:
     lease_ttl_ms: int = field(hash=False)
     worker: str = field(default="", hash=False)
     journal_dialect: str = field(default="", hash=False)  # ignored below DIALECTS_LEVEL
+    is_of_earlier_release: bool = field(default=False, hash=False)  # the worker is
 
 
 class Claimed(NamedTuple):
@@ -208,6 +210,8 @@ def hand_out(
         pin_to_holder(ctx, tables, task, lease)
     if ctx.level >= PINS_LEVEL:
         pin_at_claim(ctx, tables, task, lease)
+    if command.is_of_earlier_release:
+        spare_claimed(ctx, tables, task)
     return (task_id_of(task.serial), token, task.attempt, ttl_ms)
 
 

@@ -40,6 +40,7 @@ from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Hints, ReleasePin, Task
 from coord.core.tasks.releases import Lineage
 from coord.core.tasks.retry_policy import marked_if_explicit
+from coord.core.tasks.sparing import spare_like
 from coord.core.tasks.spec import StoredOptions, TaskSpec, sets_stored_options, stored_options
 from coord.core.tasks.states import CANCELLED, READY
 from coord.core.tasks.tables import TaskTables
@@ -107,10 +108,10 @@ def create_task(
             task.kept = True
             tables.family.add(serial, replace(origin.link))
             set_covers(tables, serial, origin.link.blocks)
+            if ctx.spared_through or tables.spared.size:
+                spare_like(ctx, tables, serial, origin.link.parent)
         if run := origin.cleans_up:
-            if not tables.family.controls.has_cleanups(run):
-                tables.family.visit_children(JobKind.AWAIT, run)
-            tables.family.controls.pending.add(serial, run)
+            _add_cleanup(tables, serial, run)
         if origin.lineage is not None:
             _inherit_release(tables, task, origin.lineage)
             needs = needs_for_pin(task, needs) if task.pin else needs
@@ -134,6 +135,12 @@ def create_task(
         return serial
     enter_queue(ctx, tables, queue, task, ready_at_ms, older, replaced, origin)
     return serial
+
+
+def _add_cleanup(tables: TaskTables, serial: int, run: int) -> None:
+    if not tables.family.controls.has_cleanups(run):
+        tables.family.visit_children(JobKind.AWAIT, run)
+    tables.family.controls.pending.add(serial, run)
 
 
 def _inherit_release(tables: TaskTables, task: Task, lineage: Lineage) -> None:

@@ -162,6 +162,8 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     note_end(ctx, tables, task, exits=True)
     tables.family.remove(ctx, serial, task.token)
     tables.extensions.remove(serial)
+    if tables.spared.size and serial in tables.spared:
+        tables.spared.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)

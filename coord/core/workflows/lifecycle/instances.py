@@ -272,6 +272,8 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     tables.workflows.remove(workflow.serial)
     tables.tasks.extensions.remove(workflow.serial)
     tables.tasks.releases.drop_workflow(workflow.serial)
+    if tables.tasks.spared.size and workflow.serial in tables.tasks.spared:
+        tables.tasks.spared.remove(workflow.serial)
     if workflow.serial in tables.tasks.blobs.owners:
         tables.tasks.blobs.left_owners.add(workflow.serial)
     release_definition(tables, workflow)

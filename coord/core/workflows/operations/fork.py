@@ -24,6 +24,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
+from coord.core.tasks.sparing import spare_like
 from coord.core.tasks.spec import PayloadForm, TaskSpec
 from coord.core.workflows.data import legacy
 from coord.core.workflows.data.lost_results import loss_of
@@ -239,6 +240,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     start.keys, start.version = keys, version
     fork = create_workflow(ctx, tables, wanted, start)
     copy_pin(tables, None if command.definition else source, fork)
+    spare_like(ctx, tables.tasks, fork.serial, source.serial)
     join_schedule(ctx, tables, fork)
     _note_source(ctx, tables, source, fork, command, later)
     if conflict is not None:

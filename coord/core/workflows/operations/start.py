@@ -37,6 +37,7 @@ from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.origins import Kind, Origin
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.sparing import spare_like
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
 from coord.core.workflows.definitions.validation import check_attributes
@@ -178,6 +179,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     tables.tasks.releases.adopt_workflow(workflow.serial, origin.lineage)
     if origin.link is not None:
         workflow.kept = True
+        spare_like(ctx, tables.tasks, workflow.serial, origin.link.parent)
         tables.tasks.family.add(workflow.serial, replace(origin.link, is_workflow=True))
         mark_active(tables.tasks, workflow.serial)
         note_start(ctx, tables.tasks, workflow.serial)

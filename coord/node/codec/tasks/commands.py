@@ -61,6 +61,7 @@ from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.retry_policy import has_retry_policy
+from coord.core.tasks.sparing import is_spared
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import FlowNode
 from coord.node.codec.compressed import Compressible
@@ -77,6 +78,7 @@ from coord.node.codec.workflows.inputs import part_of
 from coord.pb import cluster_pb2, common_pb2, task_pb2
 
 _DELETED_AT_ONCE: Final = 500  # tasks of a queue: some 5 ms of work
+_LAST_FORMAT_WITHOUT_SPARING: Final = 6  # the `journal_format` in the claims of 0.9.0
 
 
 class TaskKind(Kind):
@@ -121,7 +123,9 @@ def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:
-    return ClaimTasks(tuple(m.queues), m.max_tasks, m.lease_ttl_ms, m.worker, m.journal_dialect)
+    dialect = m.journal_dialect
+    is_earlier = m.journal_format == _LAST_FORMAT_WITHOUT_SPARING and not dialect
+    return ClaimTasks(tuple(m.queues), m.max_tasks, m.lease_ttl_ms, m.worker, dialect, is_earlier)
 
 
 def _waiting_claim(m: task_pb2.WaitingClaim) -> WaitingClaim:
@@ -318,6 +322,8 @@ class ClaimResponse:
         if task.queue[0] in state.task_tables.scheduling.hard_budgets:
             claimed.has_hard_budgets = True
         claimed.has_retry_policy = has_retry_policy(task.options)
+        if state.ctx.spared_through or state.task_tables.spared.size:
+            claimed.is_spared = is_spared(state.ctx, state.task_tables, task.serial)
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read, node)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):

@@ -44,7 +44,7 @@ WITHOUT_HEADER = {
 NOT_IN_COMMANDS = {
     (CommandKind.KEEP_ALIVE, "load"),  # stays in the leader's memory
     (CommandKind.CLAIM_TASKS, "wait_ms"),
-    (CommandKind.CLAIM_TASKS, "journal_format"),
+    (CommandKind.CLAIM_TASKS, "journal_format"),  # only one of its values has an effect
     (CommandKind.FETCH_MESSAGES, "accept_pointers"),
     (CommandKind.TAKE_LIMIT, "wait_ms"),
     (CommandKind.KV_COMPACT, "physical"),

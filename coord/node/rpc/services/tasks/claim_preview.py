@@ -40,6 +40,7 @@ _READABLE: Final = frozenset(
         ),
         *("attempt", "max_attempts", "lost_leases", "gang", "handover", "workflow", "has_pointers"),
         *("feature_level", "cluster_time_ms", "claimed_unix_ms", "submitted_unix_ms"),
+        "is_spared",
     }
 )
 

@@ -1,0 +1,97 @@
+"""The mark of the runs that an earlier release has begun, and of those that come from them."""
+
+import pytest
+
+from agentnode import Agent, Context, Node, Retry
+from agentnode.releases.archive import Manifest
+from coord.client.runs.files import decode_recording, encode_recording
+from coord.client.runs.recordings import read_recording
+from coord.core.base.levels import SPARING_LEVEL
+from coord.core.batch import Batch, Request
+from coord.core.cluster.commands import RaiseLevel
+from coord.core.machine import Machine
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.sparing import is_spared
+from coord.core.tasks.spec import TaskSpec
+from tests.support.core_machine import new_machine
+from tests.support.core_rows import read_rows
+from tests.support.strict import claiming_as_last_release
+
+agent = Agent(strict=True)
+
+
+@agent.task()
+async def report(ctx: Context, after: object = None) -> bool:
+    return ctx._run.is_spared
+
+
+@agent.task(retry=Retry(1))
+async def gate(ctx: Context) -> None:
+    await ctx.sleep(60_000)
+
+
+@agent.workflow()
+def inner() -> Node[bool]:
+    return report.node()
+
+
+@agent.workflow()
+def outer() -> Node[bool]:
+    return inner.node().after(gate.node())
+
+
+@agent.task(retention_ms=3_600_000)
+async def parent(ctx: Context, restarts: bool = True) -> list[bool]:
+    if restarts:
+        await ctx.sleep(60_000)
+        ctx.restart(False)
+    return [ctx._run.is_spared, await ctx.call(report), await ctx.call(inner)]
+
+
+async def begin(cluster, start, *, is_earlier):
+    """Begin a run with one worker, and finish it with a current one."""
+    run = await start()
+    with claiming_as_last_release() if is_earlier else pytest.MonkeyPatch.context():
+        first = cluster.work(agent)
+        await cluster.advance(10)
+        await first.stop()
+    cluster.work(agent)
+    await cluster.advance(120)
+    return run
+
+
+@pytest.mark.parametrize("is_earlier", [False, True])
+async def test_the_mark_survives_a_restart_and_reaches_children_and_forks(cluster, is_earlier):
+    run, tasks = await begin(cluster, parent.submit, is_earlier=is_earlier), cluster.client.tasks
+    assert await run.result() == [is_earlier] * 3
+    fork = await tasks.fork(run.task_id, after=1)
+    for task_id in (run.task_id, fork.task_id):
+        exported = encode_recording(await read_recording(cluster.client, task_id))
+        assert decode_recording(exported.decode()).claim.is_spared == is_earlier
+    assert not await (await report.submit()).result()
+    await cluster.advance(days=30)
+    assert not cluster._server.backend.state.task_tables.spared.size
+
+
+@pytest.mark.parametrize("is_earlier", [False, True])
+async def test_one_claimed_node_marks_its_workflow(cluster, is_earlier):
+    run = await begin(cluster, outer.start, is_earlier=is_earlier)
+    assert await run.result() == is_earlier
+
+
+def test_raising_the_level_spares_the_tasks_that_exist():
+    machine, submit = new_machine(level=SPARING_LEVEL - 1), SubmitTasks((TaskSpec("q", b""),))
+    machine.apply(Batch(1, 2, [Request(submit)]))
+    (old,) = machine.state.tasks
+    assert is_spared(machine.state.ctx, machine.state.task_tables, old)
+    machine.apply(Batch(1, 2, [Request(RaiseLevel(SPARING_LEVEL)), Request(submit)]))
+    for state in (machine.state, Machine.from_rows(read_rows(machine)).state):
+        found = [is_spared(state.ctx, state.task_tables, serial) for serial in state.tasks]
+        assert found == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("python", "is_earlier"), [("3.11", True), ("3.14", True), ("3.15", False)]
+)
+def test_a_release_from_an_earlier_python_is_spared(python, is_earlier):
+    assert Manifest("app", [], [], [], python, {}, {}, "").is_spared == is_earlier
