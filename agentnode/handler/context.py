@@ -92,7 +92,8 @@ class AsyncTaskContext(BaseContext):
     @cached_property
     def client(self) -> Client:
         """The worker's client. Its calls are not recorded, so outside a step they run again when
-        the handler restarts. Only fetches from a subscription are replayed."""
+        the handler restarts. Only fetches from a subscription are replayed. A publish, send,
+        signal or submit without an ID must be inside a step."""
         return SharedClient(self._services.client(), self._run)
 
     @property
@@ -526,7 +527,8 @@ class TaskContext(BaseContext):
     @cached_property
     def client(self) -> BlockingClient:
         """The worker's blocking client. Its calls are not recorded, so outside a step they run
-        again when the handler restarts. Only fetches from a subscription are replayed."""
+        again when the handler restarts. Only fetches from a subscription are replayed. A publish,
+        send, signal or submit without an ID must be inside a step."""
         services = self._services
         shared = SharedClient(services.client(), self._run)
         return SharedBlockingClient(shared, services.loop, services.loop_thread)

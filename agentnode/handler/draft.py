@@ -11,8 +11,12 @@ from typing import Any, Final, ParamSpec, TypeVar
 from agentnode.base.mistakes import NotInWorkflowError
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
+from agentnode.handler.parenthood import in_spared_handler
 from coord.client import LimitBudget, Rate
+from coord.pb.workflow_pb2 import WorkflowDefinition
 from coord.workflow.builder import WorkflowBuilder
+from coord.workflow.pitfalls import unknown_signals
+from coord.workflow.problems import DefinitionError, Problem
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -35,12 +39,24 @@ class Draft(WorkflowBuilder):
         self.budget = f"{name}{BUDGET}" if budget else ""
         self.budgets = {name: budget} if budget else {}
         self.rates: dict[str, Rate] = dict(rates or {})
+        self.mistakes: list[Problem] = []  # errors, except in a spared run
 
     @property
     def prerequisites(self) -> Prerequisites:
         """What the cluster has to know, apart from the definition that is drawn."""
         definitions = tuple([one.definition for one in self.needs])
         return Prerequisites(definitions, self.rates, self.budgets)
+
+    def _warned(self, definition: WorkflowDefinition) -> tuple[Problem, ...]:
+        """Raise DefinitionError for the certain mistakes, unless a spared run draws."""
+        overridden = [one for node in self.nodes.values() for one in node._overridden()]
+        nodes = {one.name: one for one in definition.nodes}
+        certain = [*self.mistakes, *overridden, *unknown_signals(nodes)]
+        if certain and not in_spared_handler():
+            raise DefinitionError(certain)
+        for problem in self.mistakes:
+            self.warn(problem.message)
+        return super()._warned(definition)
 
     def free_name(self, wanted: str) -> str:
         """Return a name that no other node has: `wanted`, or with a number behind it."""

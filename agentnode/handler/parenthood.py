@@ -15,6 +15,7 @@ from typing import Final, Protocol, TypeVar
 from agentnode.base.held import HeldTask
 from agentnode.base.quota import when_room
 from agentnode.errors import PermanentError, TaskRestarting
+from agentnode.handler.unkeyed import check_unkeyed
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from coord.client import CoordError, Parent
@@ -101,6 +102,18 @@ def held_by_handler() -> HeldTask | None:
     """Return the task of the calling handler, if there is one."""
     attempt = _running()
     return None if attempt is None else attempt.held
+
+
+def in_spared_handler() -> bool:
+    """Return whether the caller is a part of a running handler that `Run.is_spared`."""
+    attempt = _running()
+    return attempt is not None and attempt.run.is_spared
+
+
+def check_id(name: str, given: str) -> None:
+    """Call this before a handle's write that only the `given` ID keeps from being repeated."""
+    if not given and (attempt := _running()) is not None:
+        check_unkeyed(attempt.run, name)
 
 
 def slot_lent() -> AbstractContextManager[None]:

@@ -6,8 +6,10 @@ cannot disconnect its worker."""
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 from agentnode.handler.fetches import topics_of
+from agentnode.handler.unkeyed import check_unkeyed
 from agentnode.replay.execution.run import Run
 from coord.client import Client
 from coord.client.sync import Client as BlockingClient
@@ -21,7 +23,12 @@ class SharedClient(Client):
     def __init__(self, owned: Client, run: Run) -> None:
         vars(self).update(vars(owned))
         self._note_grant = run.note_grant
-        self.topics = topics_of(run, owned.topics)
+        check = partial(check_unkeyed, run)
+        self.topics = topics_of(run, owned.topics._reporting_to(check))
+        self.mailboxes = owned.mailboxes._reporting_to(check)
+        self.tasks = owned.tasks._reporting_to(check)
+        self.workflows = owned.workflows._reporting_to(check)
+        self.schedules = owned.schedules._reporting_to(check)
 
     async def close(self) -> None:
         """Do nothing: the worker closes its client."""

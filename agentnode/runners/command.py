@@ -127,7 +127,7 @@ class ExecRunner:
             if self._dialogue:
                 await run.load()
                 run.watch(None)
-            if parts := parts_of(held, services, partial(services.warnings.warn, held)):
+            if parts := parts_of(held, services, run.reject_unless_spared):
                 claim = claim._replace(payload=await composed(parts))
         except Exception as error:
             return from_exception(error, ())

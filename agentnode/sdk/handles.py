@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeVar, cast, overload
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.values import ValueType
 from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
-from agentnode.handler.parenthood import slot_lent
+from agentnode.handler.parenthood import check_id, slot_lent
 from agentnode.sdk.connections import Connections
 from coord.client import (
     Client,
@@ -107,6 +107,7 @@ class Handle(Generic[R]):
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send a signal, which the task receives with `ctx.wait`. Returns whether the task was
         waiting for it. A repeated signal with the same `signal_id` is ignored."""
+        check_id("handle.signal", signal_id)
         client = await self._connections.client()
         return await client.tasks._latest.signal(self.task_id, name, value, signal_id)
 
@@ -152,6 +153,7 @@ class Handle(Generic[R]):
     async def fork(self, *, after: int, idempotency_key: str = "") -> Handle[R]:
         """Submit a copy of the task that keeps the first `after` journal entries, and return its
         handle. The steps and side effects in those entries are not repeated."""
+        check_id("handle.fork", idempotency_key)
         client = await self._connections.client()
         task = await client.tasks.fork(self.task_id, after=after, idempotency_key=idempotency_key)
         return Handle(task.task_id, self._connections, self._result_type, existed=task.existed)

@@ -31,6 +31,7 @@ from coord.common.task_options.table import OPTIONS
 from coord.workflow.builder import HasOptions, Mappable, NodeBuilder
 from coord.workflow.describing import task_data
 from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder, path_of
+from coord.workflow.problems import Problem
 
 R = TypeVar("R")
 
@@ -207,7 +208,11 @@ def task_node(
     does = node_options(name, signature, options, given)
     for option, remedy in _IGNORED.items():
         if options.get(option):
-            draft.warn(f"{option} of {name!r} has no effect in a workflow: {remedy}")
+            text = f"{option} of {name!r} has no effect in a workflow: {remedy}"
+            if option == "not_before_unix_ms":  # the others may be meant for direct submits
+                draft.mistakes.append(Problem(text))
+            else:
+                draft.warn(text)
     if draft.budget:
         does["limits"] = {draft.budget: 1, **does.get("limits", {})}
     node: Node[Any] = Node(draft.free_name(name), does, signature.result_type)

@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, TypeVar
 from agentnode.base.durations import Duration, to_ms
 from agentnode.base.values import ValueType, to_message
 from agentnode.handler.child_kinds import result_data
-from agentnode.handler.parenthood import slot_lent
+from agentnode.handler.parenthood import check_id, slot_lent
 from agentnode.handler.results import packed, unpacked
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
@@ -173,6 +173,7 @@ class WorkflowHandle(Generic[R]):
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send a signal, which is buffered until a `wait_for` node consumes it. Returns False if it
         was ignored because the same `signal_id` was already used."""
+        check_id("handle.signal", signal_id)
         workflows = await self._workflows()
         return await workflows.signal(
             self.workflow_id, name, to_message(value), signal_id=signal_id
@@ -239,6 +240,7 @@ class WorkflowHandle(Generic[R]):
         """Start a new run that reuses the results before `node`, and return its handle. `input`
         replaces the node's argument; pass a dict if it has several. `definition` is a newer version
         of the workflow function."""
+        check_id("handle.fork", id)
         data = None if input is _SAME else to_message(input)
         client, define_limits = (
             await self._connections.client(),

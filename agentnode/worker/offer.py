@@ -71,9 +71,9 @@ class Offer:
         when the cluster says that there can be no such offer."""
         peers = _running.setdefault(self._workers, WeakSet())
         if any(one._terms != self._terms for one in peers):
-            self._log.warning(
-                "workers that share a client overwrite each other's labels, resources and version:"
-                " give each worker its own Client"
+            raise WorkerRefusedError(
+                "this worker shares its client with one that has other labels, resources or another"
+                " version, so each would get the other's tasks. Give each worker its own Client"
             )
         peers.add(self)
         for one in peers:

@@ -448,6 +448,12 @@ class Run:
             self.break_with(ReplayError(text))
         self.warn_once(subject, text)
 
+    def reject_unless_spared(self, subject: str, text: str) -> None:
+        """End the task with a ReplayError for a mistake that 0.9.0 accepted, or warn of it."""
+        if not self.is_spared:
+            self.break_with(ReplayError(text))
+        self.warn_once(subject, text)
+
     def note_grant(self, acquired: Acquired) -> None:
         """Note that the caller has acquired a grant of a client's session."""
         self.session_grants.add(self, acquired)

@@ -63,6 +63,7 @@ class Aside(StrEnum):
     GENERATED = "generated"  # the values of `Call.generated`
     CHANGES = "changes"  # see `agentnode.replay.journal.mutations`
     CHATS = "gemini chats"  # which of its chats a strict call has added messages to
+    MESSAGES = "messages"  # see `agentnode.replay.strict.agent_objects`
 
     def key(self, slot: Slot, token: int = 0) -> str:
         """Return the key of its entry. The changes of a step belong to one fencing `token`."""

@@ -16,21 +16,25 @@ _REMEDY: Final = (
     "Make the request in ctx.step, or run the agent through its adapter: run_agent, run_graph or"
     " CoordDurability"
 )
+REPEATED: Final = (
+    "{what}, so this replay would send it again, and could get another answer than the run has"
+    f" acted on. {_REMEDY}. --keep sends it again"
+)
+FOLLOWED: Final = (
+    "{what}, so a replay could get another answer. "
+    f"{_REMEDY}. The durable call after it did not run"
+)
 
 
 def check_request(run: Run, is_model_call: Callable[[], bool], package: str) -> str:
-    """Warn if the handler sends a model request outside a step, and return the reason for parking a
-    replay that would repeat it. Return "" for any other request. `package` is the handler's."""
+    """Warn if the handler sends a model request outside a step, and return the `what` for
+    `REPEATED` and `FOLLOWED`. Return "" for any other request. `package` is the handler's."""
     if run.is_in_step() or not run.is_in_handler or not is_model_call():
         return ""
     what = f"the model request at {_site(run, package)} is outside a step"
-    run.warn_once(
-        what, f"{what}, so a retry pays for it again, and a resume parks the run. {_REMEDY}"
-    )
-    return (
-        f"{what}, so this replay would send it again, and could get another answer than the run has"
-        f" acted on. {_REMEDY}. --keep sends it again"
-    )
+    parks = ", and a resume parks the run" * run.is_spared
+    run.warn_once(what, f"{what}, so a retry pays for it again{parks}. {_REMEDY}")
+    return what
 
 
 def _site(run: Run, package: str) -> str:

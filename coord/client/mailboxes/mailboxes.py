@@ -38,6 +38,7 @@ from coord.client.transport.errors import (
     StaleFencingTokenError,
 )
 from coord.client.transport.stale import Stale
+from coord.client.unkeyed import ReportsUnkeyed
 from coord.client.values import data_of
 from coord.common import clock
 from coord.pb import mailbox_pb2 as pb
@@ -61,7 +62,7 @@ LIST_AGENTS = ClientMethod(
 )
 
 
-class Mailboxes:
+class Mailboxes(ReportsUnkeyed):
     """Send messages to agents by name, and receive them. A mailbox is created on first use, and
     keeps its messages in order until they are received. Bytes are sent unchanged, and other values
     as JSON.
@@ -86,6 +87,8 @@ class Mailboxes:
         """Store a message, which starts the mailbox's agent if it has one that is not running. A
         `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
         with TOPIC_FULL if the mailbox is full."""
+        if self._on_unkeyed is not None and not message_id:
+            self._on_unkeyed("mailboxes.send")
         reply = await self._send(
             value, sender, timeout_ms, mailbox=check_mailbox(mailbox), message_id=message_id
         )
@@ -102,6 +105,8 @@ class Mailboxes:
     ) -> int:
         """Store a message in every mailbox of a group, or in none if one is full. Returns the
         number of mailboxes."""
+        if self._on_unkeyed is not None and not message_id:
+            self._on_unkeyed("mailboxes.broadcast")
         reply = await self._send(value, sender, timeout_ms, group=group, message_id=message_id)
         return reply.recipients
 
@@ -114,6 +119,8 @@ class Mailboxes:
         The message is gone even if the caller then crashes. To acknowledge it after processing, use
         `topics.consume(f"mailbox/{mailbox}", "mailbox")`.
         """
+        if self._on_unkeyed is not None:
+            self._on_unkeyed("mailboxes.receive")
         topic, left_ms = TOPIC_PREFIX + check_mailbox(mailbox), to_ms(wait_ms)
         ends_s = clock.now_s() + (left_ms or 0) / 1_000
         while True:
@@ -157,6 +164,8 @@ class Mailboxes:
         within `wait_ms`; the message stays in the mailbox until it is received. Raises
         TaskFailedError if the task that received it dies or is cancelled first. A repeat with the
         same `message_id` within ten minutes gets the outcome of the first request."""
+        if self._on_unkeyed is not None and not message_id:
+            self._on_unkeyed("mailboxes.request")
         within_ms = to_ms(wait_ms)
         if within_ms <= 0:
             raise ValueError(f"wait_ms must be more than 0, not {within_ms}")

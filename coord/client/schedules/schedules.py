@@ -17,6 +17,7 @@ from coord.client.tasks.convert import spec_from, spec_message
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
+from coord.client.unkeyed import ReportsUnkeyed
 from coord.client.values import data_of
 from coord.client.workflow_types import FactValue
 from coord.client.workflows.convert import fact_messages, facts_from
@@ -47,7 +48,7 @@ DELETE_SCHEDULE = ClientMethod(
 )
 
 
-class Schedules:
+class Schedules(ReportsUnkeyed):
     """Start tasks and workflows at due times; see docs/guides/schedules.md. Methods that name a
     schedule raise NotFoundError (SCHEDULE_NOT_FOUND) if it does not exist."""
 
@@ -177,6 +178,9 @@ class Schedules:
         the overlap policy is "allow" or `force` is set.
         """
 
+        if self._on_unkeyed is not None:
+            self._on_unkeyed("schedules.trigger")
+
         def build(header: RequestHeader) -> pb.TriggerScheduleRequest:
             return pb.TriggerScheduleRequest(header=header, name=name, force=force)
 
@@ -196,6 +200,8 @@ class Schedules:
         The runs start in the background, in order, and one at a time unless the overlap policy is
         "allow". Raises FailedPreconditionError (SCHEDULE_BUSY) during another backfill.
         """
+        if self._on_unkeyed is not None:
+            self._on_unkeyed("schedules.backfill")
         start_ms = unix_ms_of("start", start)
         end_ms = 0 if end is None else max(unix_ms_of("end", end), 1)
 

@@ -68,6 +68,7 @@ from coord.client.types import (
     TaskState,
     takes_task_options,
 )
+from coord.client.unkeyed import ReportsUnkeyed
 from coord.client.values import data_of
 from coord.common.released_messages import as_free_text
 from coord.common.tracing.active import active_tracer
@@ -89,7 +90,7 @@ FORK_TASK = ClientMethod(
 _Submits = Batcher[Item, SubmittedTask]
 
 
-class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
+class Tasks(HeldTasks, TaskApprovals, TaskPriorities, ReportsUnkeyed):
     """Submit, claim, complete and inspect tasks. Every method accepts `timeout_ms`, which defaults
     to the client's. Failures raise CoordError, which indicates whether the operation may have taken
     effect."""
@@ -123,6 +124,8 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         small for it. With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE)
         instead.
         """
+        if self._on_unkeyed is not None and not options.get("idempotency_key"):
+            self._on_unkeyed("tasks.submit")
         message = task_message(queue, payload, options)
         deadline = self._core.deadline(timeout_ms)
         submits = self._strict_submits if refuse_infeasible else self._submits
@@ -149,6 +152,8 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         """
         deadline = self._core.deadline(timeout_ms)
         specs = [spec_message(task) for task in tasks]
+        if self._on_unkeyed is not None and not all(one.idempotency_key for one in specs):
+            self._on_unkeyed("tasks.submit_many")
         submits = self._strict_submits if refuse_infeasible else self._submits
         if parent is not None or version:
             submits = self._child_submits.setdefault(
@@ -171,6 +176,8 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         connected workers have too few slots. Otherwise the gang waits.
         """
         specs = [spec_message(task) for task in tasks]
+        if self._on_unkeyed is not None and not all(one.idempotency_key for one in specs):
+            self._on_unkeyed("tasks.submit_gang")
 
         async def send(trace: TraceContext | None) -> builtins.list[SubmittedTask]:
             def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
@@ -454,6 +461,8 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         unique `signal_id`: duplicates are ignored. Raises FailedPreconditionError if the task has
         finished.
         """
+        if self._on_unkeyed is not None and not signal_id:
+            self._on_unkeyed("tasks.signal")
         data = data_of(value)
         unique_id = signal_id or uuid.uuid4().hex
 
@@ -500,6 +509,9 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities):
         """Submit a copy of a task, in any state, that keeps its first `after` journal entries and
         so does not repeat those steps and effects. `payload` replaces the copy's payload. Raises
         InvalidArgumentError if the task belongs to a workflow or its journal has fewer entries."""
+
+        if self._on_unkeyed is not None and not idempotency_key:
+            self._on_unkeyed("tasks.fork")
 
         async def send(trace: TraceContext | None) -> list[SubmittedTask]:
             def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:

@@ -39,10 +39,11 @@ from coord.client.transport.channel import ClientMethod, Rep
 from coord.client.transport.errors import PermissionDeniedError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
+from coord.client.unkeyed import ReportsUnkeyed
 from coord.pb import topic_pb2 as pb
 
 
-class Topics:
+class Topics(ReportsUnkeyed):
     """Durable, ordered logs of messages. Read a topic by offset, or through a subscription that
     tracks what has been acknowledged. See docs/reference/topics.md for the exact rules."""
 
@@ -138,6 +139,9 @@ class Topics:
         raises FailedPreconditionError (OFFSET_MISMATCH) unless that is the topic's last offset, or
         0 for a topic that never had a message. Concurrent calls share requests."""
 
+        if self._on_unkeyed is not None and not message_id and expected_offset is None:
+            self._on_unkeyed("topics.publish")
+
         async def send(data: bytes) -> Published:
             message = NewMessage(topic, data, key, message_id, headers, expected_offset, create)
             item = await message_to_send(self._core, message, timeout_ms)
@@ -150,6 +154,11 @@ class Topics:
         self, messages: Iterable[NewMessage], *, timeout_ms: Duration | None = None
     ) -> builtins.list[Published]:
         """Append up to 1,000 messages to one or more topics, in order: all of them, or none."""
+        if self._on_unkeyed is not None:
+            messages = [*messages]
+            is_conditional = any(one.expected_offset is not None for one in messages)
+            if not (is_conditional or all(one.message_id for one in messages)):
+                self._on_unkeyed("topics.publish_many")
         items = [await message_to_send(self._core, one, timeout_ms) for one in messages]
         deadline = self._core.deadline(timeout_ms)
         if not items:

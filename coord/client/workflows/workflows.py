@@ -25,6 +25,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
+from coord.client.unkeyed import ReportsUnkeyed
 from coord.client.values import data_of
 from coord.client.workflow_types import (
     Between,
@@ -83,7 +84,7 @@ LIST_APPROVALS = ClientMethod(
 )
 
 
-class Workflows(Controls):
+class Workflows(Controls, ReportsUnkeyed):
     """Start, monitor and control workflows. Every method accepts `timeout_ms`, which defaults to
     the client's. Failures raise CoordError, which indicates whether the operation may have taken
     effect.
@@ -121,6 +122,8 @@ class Workflows(Controls):
         pinned to `version`, by default the version of the function's agent, unless its parent or a
         deployment's shares select another.
         """
+        if self._on_unkeyed is not None and not workflow_id:
+            self._on_unkeyed("workflows.start")
         data, facts = data_of(input), fact_messages(attributes)
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
@@ -427,6 +430,8 @@ class Workflows(Controls):
         safe, for example after a crash, pass a unique `signal_id`. Returns False if the signal was
         ignored as a duplicate. Raises FailedPreconditionError (WORKFLOW_ENDED) if the workflow has
         finished."""
+        if self._on_unkeyed is not None and not signal_id:
+            self._on_unkeyed("workflows.signal")
         data, unique_id = data_of(value), signal_id or uuid.uuid4().hex
 
         def build(header: common_pb2.RequestHeader) -> pb.SignalWorkflowRequest:
@@ -531,6 +536,8 @@ class Workflows(Controls):
         Raises NotFoundError if the source was purged, and FailedPreconditionError if a result that
         the fork needs is no longer available.
         """
+        if self._on_unkeyed is not None and not new_id:
+            self._on_unkeyed("workflows.fork")
         data = None if input is None else data_of(input)
         request = pb.ForkWorkflowRequest(id=workflow_id, node=node, new_id=new_id, input=data)
         return await recovery.fork(self._core, self, request, definition, timeout_ms)

@@ -1,4 +1,5 @@
-"""A strict replay does not silently repeat a model request that was made outside a step."""
+"""A model request outside a step ends the task at its next durable call. A spared run continues,
+but its replay does not silently repeat the request."""
 
 from __future__ import annotations
 
@@ -18,10 +19,11 @@ import pydantic_ai
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
-from agentnode import Context, TaskContext
+from agentnode import Context, TaskContext, TaskFailedError
 from tests.support.model_ways import GPT
 from tests.support.provider_formats import TEXT
 from tests.support.scripted_provider import Provider, start
+from tests.support.strict import claiming_as_last_release
 
 pytestmark = pytest.mark.slow
 
@@ -49,6 +51,28 @@ async def reason_of(cluster, handle):
     return (await cluster.client.tasks.get(handle.task_id)).parked
 
 
+@pytest.fixture
+def spared():
+    with claiming_as_last_release():
+        yield
+
+
+async def test_the_next_durable_call_does_not_run(cluster):
+    provider, sent = Provider(), []
+
+    def send(text):
+        sent.append(text)
+
+    async def work(ctx: Context):
+        await ctx.step(lambda: None, key="before")
+        await ctx.once(send, await unmetered(provider), key="send")
+
+    with pytest.raises(TaskFailedError, match=r"request at test_outside_steps.py:\d+ is outside"):
+        await (await start(cluster, work)).result()
+    assert (len(provider.requests), sent) == (1, [])
+
+
+@pytest.mark.usefixtures("spared")
 @pytest.mark.parametrize("ask", [unmetered, second_agent, streamed])
 async def test_it_warns_then_parks_and_keep_allows_it(cluster, ask):
     provider = Provider()
@@ -70,6 +94,7 @@ async def test_it_warns_then_parks_and_keep_allows_it(cluster, ask):
     assert (await handle.result(), len(provider.requests)) == (TEXT, 2)
 
 
+@pytest.mark.usefixtures("spared")
 async def test_a_step_and_a_rerun_fix_a_plain_handler(cluster):
     provider, is_fixed = Provider(), False
     ways = provider.ways()
@@ -108,7 +133,7 @@ async def test_other_handlers_retry_as_usual(cluster, sleeps):
 
 
 @pytest.mark.parametrize(
-    ("path", "fields", "parks"),
+    ("path", "fields", "fails"),
     [
         ("/api/chat", "model messages", True),
         ("/api/generate", "model prompt", True),
@@ -121,7 +146,7 @@ async def test_other_handlers_retry_as_usual(cluster, sleeps):
         ("/api/generate", "model", False),
     ],
 )
-async def test_the_endpoints_of_other_providers_are_checked(cluster, path, fields, parks):
+async def test_the_endpoints_of_other_providers_are_checked(cluster, path, fields, fails):
     sent = []
     transport = httpx.MockTransport(lambda one: sent.append(one) or httpx.Response(200))
 
@@ -130,5 +155,7 @@ async def test_the_endpoints_of_other_providers_are_checked(cluster, path, field
             await client.post(path, json=dict.fromkeys(fields.split(), "x"))
         await ctx.sleep(60_000)
 
-    reason = await reason_of(cluster, await start(cluster, work))
-    assert ("outside a step" in reason, len(sent)) == (parks, 1 if parks else 2)
+    handle = await start(cluster, work)
+    await cluster.advance(120)
+    error = (await cluster.client.tasks.get(handle.task_id)).last_error
+    assert ("outside a step" in error, len(sent)) == (fails, 1 if fails else 2)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
 import pytest
@@ -20,6 +20,7 @@ from tests.support.model_ways import GEMINI
 from tests.support.pages import Page
 from tests.support.provider_formats import TEXT
 from tests.support.scripted_provider import Provider, start
+from tests.support.strict import claiming_as_last_release
 
 pytestmark = pytest.mark.slow
 
@@ -39,8 +40,9 @@ class Tutor:
         return (await self.chats[pupil].send_message("Hi")).text
 
 
+@pytest.mark.parametrize("is_spared", [False, True])
 @pytest.mark.parametrize("use", ["send", "read"])
-async def test_a_resumed_run_cannot_use_a_chat_that_has_lost_messages(cluster, use):
+async def test_a_run_cannot_use_a_chat_that_a_resume_would_empty(cluster, use, is_spared):
     client, sent = gemini()
 
     async def work(ctx: Context):
@@ -51,9 +53,10 @@ async def test_a_resumed_run_cannot_use_a_chat_that_has_lost_messages(cluster, u
         with suppress(Exception):
             return await ctx.step(tutor.ask, 0) if use == "send" else tutor.chats[0].get_history()
 
-    with pytest.raises(TaskFailedError, match=LOST):
+    workers = claiming_as_last_release() if is_spared else nullcontext()
+    with workers, pytest.raises(TaskFailedError, match=LOST):
         await (await start(cluster, work)).result()
-    assert sent() == [1, 3]
+    assert sent() == ([1, 3] if is_spared else [1])
 
 
 async def test_a_plain_handler_is_stopped_and_recovers_with_the_remedy(cluster):
@@ -86,7 +89,7 @@ async def test_a_plain_handler_is_stopped_and_recovers_with_the_remedy(cluster):
     assert sent() == [1, 1, 3]
 
 
-async def test_a_chat_that_is_not_used_again_only_gets_a_warning(cluster):
+async def test_a_chat_that_is_not_used_again_is_no_mistake(cluster):
     client, sent = gemini()
 
     async def work(ctx: Context):
@@ -97,7 +100,7 @@ async def test_a_chat_that_is_not_used_again_only_gets_a_warning(cluster):
 
     with capture_logs() as logs:
         assert await (await start(cluster, work)).result() == TEXT
-    assert LOST in str(logs)
+    assert LOST not in str(logs)
     assert sent() == [1, 1]
 
 

@@ -206,3 +206,18 @@ async def test_workers_that_share_a_client_serve_all_of_their_queues(cluster) ->
         assert all([await is_served(one) for one in workers])
         workers.pop(name).stop()
         await running[name]
+
+
+async def test_workers_with_different_labels_cannot_share_a_client(cluster) -> None:
+    (registry := Registry()).task(name="a")(lambda: None)
+    first, second = (
+        Worker(cluster.client, RegistryRunner(registry), config(labels={"zone": zone}))
+        for zone in "ab"
+    )
+    running = asyncio.create_task(first.run())
+    await cluster.advance(1)
+    with pytest.raises(WorkerRefusedError, match="Give each worker its own Client"):
+        await second.run()
+    assert [one.labels["zone"] for one in await cluster.client.workers.list()] == ["a"]
+    first.stop()
+    await running

@@ -27,6 +27,8 @@ from coord.client import (
 from coord.testing import LocalCluster
 from coord.workflow.builder import WorkflowBuilder
 from coord.workflow.files import read_text
+from coord.workflow.problems import DefinitionError
+from tests.support.strict import claiming_as_last_release
 
 agent = Agent(queue="q")
 
@@ -97,19 +99,9 @@ WARNED: dict[str, tuple[Callable[..., Any], str]] = {
     "after": (lambda: pay.node().after(approve("boss")), r"Add `\.when\(boss.approved\)`"),
     "answer": (lambda: pay.node(approve("boss")), "also runs after a rejection"),
     "other fact": (lambda: pay.node().when(approve("a").decided_by == "ann"), "ignores"),
-    "signal": (lambda: pay.node().when(wait_for("paid").facts["signal"] == "payd"), "mean 'paid'"),
     "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
     "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
     "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
-    "compensate": (
-        lambda: pay.node().compensate(pay).compensate(rate),
-        "use a single task that undoes",
-    ),
-    "loop": (loop_twice, r"loop\(\) on 'rate' has no effect"),
-    "map": (lambda: pay.map([1]).map([2]), "add another node"),
-    "join": (lambda: pay.node(rate.node(1)).join("any").join("all"), r"join\(\) on 'pay'"),
-    "input": (lambda: pay.node().input(1).input(2), "pass all arguments in one call"),
-    "args": (lambda: pay.node().args(1).input(2), r"either args\(\) or input\(\)"),
     "window": (lambda: windowed.map([1], window=5), "window= is an option of the map"),
 }
 
@@ -121,11 +113,38 @@ def test_what_misleads_is_warned_about(function: Callable[..., Any], said: str) 
     assert [one.filename for one in warned] == [__file__]
 
 
-async def test_the_last_of_two_calls_applies(cluster: LocalCluster) -> None:
+REJECTED: dict[str, tuple[Callable[..., Any], str]] = {
+    "signal": (lambda: pay.node().when(wait_for("paid").facts["signal"] == "payd"), "mean 'paid'"),
+    "start": (lambda: pay.options(not_before_unix_ms=10**13).node(), r"put a delay\(\) before"),
+    "compensate": (
+        lambda: pay.node().compensate(pay).compensate(rate),
+        "use a single task that undoes",
+    ),
+    "loop": (loop_twice, r"loop\(\) on 'rate' has no effect"),
+    "map": (lambda: pay.map([1]).map([2]), "add another node"),
+    "join": (lambda: pay.node(rate.node(1)).join("any").join("all"), r"join\(\) on 'pay'"),
+    "input": (lambda: pay.node().input(1).input(2), "pass all arguments in one call"),
+    "args": (lambda: pay.node().args(1).input(2), r"either args\(\) or input\(\)"),
+}
+
+
+@pytest.mark.parametrize(("function", "said"), REJECTED.values(), ids=REJECTED.keys())
+def test_a_certain_mistake_is_an_error(function: Callable[..., Any], said: str) -> None:
+    with pytest.raises(DefinitionError, match=said):
+        _ = flow_of(function).definition
+
+
+async def test_in_a_spared_run_the_last_of_two_calls_applies(cluster: LocalCluster) -> None:
+    parents, flow = Agent(strict=True), flow_of(lambda: pay.node().args(1).args(2))
+
+    @parents.task()
+    async def parent(ctx: Context) -> Any:
+        return await ctx.call(flow)
+
     cluster.work(agent)
-    with pytest.warns(DefinitionWarning):
-        handle = await flow_of(lambda: pay.node().args(1).args(2)).start()
-    assert await handle.result() == 2
+    cluster.work(parents)
+    with claiming_as_last_release(), pytest.warns(DefinitionWarning):
+        assert await (await parent.submit()).result() == 2
 
 
 def test_a_decision_that_is_used_needs_no_warning() -> None:

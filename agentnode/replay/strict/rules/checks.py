@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import json
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from types import FunctionType
 from typing import Any, Final, NoReturn
 
@@ -21,6 +22,7 @@ from agentnode.replay.journal.functions import is_of_application
 from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.outcomes import exact_round_trip, lost_fields
 from agentnode.replay.journal.slots import Slot
+from agentnode.replay.strict.agent_objects import AgentObjects
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
@@ -31,7 +33,7 @@ _VARIES: Final = (
     " differs in a replay, which could take another path than the run did. Use it inside a step"
 )
 _CHAT: Final = (
-    "{} adds messages to a Gemini chat, which a resumed run has lost. Create the chat inside the"
+    "{} adds messages to a Gemini chat, which a resumed run would lose. Create the chat inside the"
     " step with history=, and return its history and the state of its tools: see"
     " docs/guides/frameworks/others.md"
 )
@@ -55,6 +57,10 @@ class StrictChecks(Checks):
         self.has_calls = False
         self._varies = ""  # why the handler may make no durable call
 
+    @cached_property
+    def _agents(self) -> AgentObjects:
+        return AgentObjects(self._run, self._application)
+
     def reject(self, text: str, site: str = "") -> NoReturn:
         """End the task with a ReplayError, even if the handler catches it."""
         self._run.break_with(ReplayError(f"{text} (at {site})" if site else text))
@@ -63,6 +69,10 @@ class StrictChecks(Checks):
         if self._varies:
             self.reject(self._varies, site)
         self.has_calls = True
+
+    def reject_later_calls(self, text: str) -> None:
+        """Let the handler finish, but make no further durable call."""
+        self._varies = self._varies or text
 
     def read_checkpoint(self) -> bytes:
         self.uses_claim(_CHECKPOINT)
@@ -96,12 +106,15 @@ class StrictChecks(Checks):
         if data is None or (is_plain and not data.images) or not is_of_application(call):
             return None
         is_alone = self._run.branches.is_sequential and not self._visits[slot].was_held
-        return Watch(call, self._application, self._changed, self._run.warn_once, is_alone=is_alone)
+        own = Watch(call, self._application, self._changed, self._run.warn_once, is_alone=is_alone)
+        return self._agents.watch(call, own)
 
     def _changed(self, call: Call, slot: Slot, what: str | list[int]) -> Sequence[JournalWrite]:
         """An effect has happened, so its outcome is recorded together with the mistake."""
-        if isinstance(what, list):  # this is a mistake only if a replay uses the chat again
-            self._run.warn_once(_CHAT, reason := _CHAT.format(call))
+        if isinstance(what, list):  # this is a mistake only if the chat is used again
+            reason = _CHAT.format(call)
+            if self._run.is_spared or not self._block_chats(call, what, reason):
+                self._run.warn_once(_CHAT, reason)
             return [Aside.CHATS.item(slot, json.dumps([what, None, reason]).encode())]
         wrapper = "an effect" if call.kind is Kind.EFFECT else "a step"
         text = (
@@ -136,6 +149,7 @@ class StrictChecks(Checks):
     ) -> Callable[[], str] | None:
         if not (asides := self._run.history.asides):
             return None
+        self._agents.replay(call, slot)
         found = asides.get(Aside.CHANGES.key(slot)) or asides.get(Aside.CHATS.key(slot))
         if found is None:
             return None
@@ -143,15 +157,21 @@ class StrictChecks(Checks):
 
         def problem() -> str:
             if source is None:  # in place of a text, the entry counts each chat's new messages
-                for chat in itertools.compress(call.data.chats(), text):
-                    if not self._application.is_outside(chat):
-                        block_history(chat, lambda: self.reject(reason))
+                self._block_chats(call, text, reason)
                 return ""
             if source == self._run.source and not self._run.is_kept(reason):
                 self.reject(text, self._site_of(call))
             return "" if self._run.is_kept(reason) else reason
 
         return problem
+
+    def _block_chats(self, call: Call, added: list[int], reason: str) -> bool:
+        """Reject any later use of the changed chats. Return False if one outlives the run."""
+        changed = [*itertools.compress(call.data.chats(), added)]
+        own = [one for one in changed if not self._application.is_outside(one)]
+        for chat in own:
+            block_history(chat, lambda: self.reject(reason))
+        return len(own) == len(changed)
 
     def _site_of(self, call: Call) -> str:
         return next((one.origin.site for one in [*self._visits.values()] if one.call is call), "")

@@ -33,7 +33,7 @@ from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Standing
 from agentnode.replay.strict.legacy import Iterables
-from agentnode.replay.strict.model_requests import check_request
+from agentnode.replay.strict.model_requests import FOLLOWED, REPEATED, check_request
 from agentnode.replay.strict.nodes import CurrentNode, Nodes
 from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import (
@@ -168,6 +168,15 @@ class StrictRules(Rules):
                 " data, so this one did not run. Give each effect its own key, such as"
                 f' f"{call.identity[:40]}-{{order.id}}". If that renames the first effect, the'
                 " retry parks: continue it with `coord task resolve --keep`"
+            )
+        if call.kind is _EFFECT and self.failures.effect_keys.has_other_secrets(
+            call, self.application
+        ):
+            self._run.reject_unless_spared(
+                "secret",
+                f"the key of {call} already belongs to an effect with another secret, so this one"
+                " did not run. Give each effect its own key, with an ID or an index instead of the"
+                " secret, because keys are stored",
             )
         return call
 
@@ -342,14 +351,16 @@ class StrictRules(Rules):
             return judge is not None and judge.is_behind
 
     def before_request(self, is_model_call: Callable[[], bool]) -> None:
-        reason = check_request(self._run, is_model_call, self.application.package)
-        if reason and not self.parking.is_kept(reason):
+        what = check_request(self._run, is_model_call, self.application.package)
+        if what and not self.parking.is_kept(reason := REPEATED.format(what=what)):
             with self._run.lock:
                 judge = self.gate.judge_of("")
                 later = judge and (judge.next or judge.awaited())
             if isinstance(later, Stored):
                 self.parking.halt(Change(reason, later))
                 raise self._run.suspension()
+            if not self._run.is_spared:
+                self.checks.reject_later_calls(FOLLOWED.format(what=what))
 
     def unbind_step(self, current_node: CurrentNode) -> None:
         """Let the calls inside the running step be skipped, because a framework resumes there at a

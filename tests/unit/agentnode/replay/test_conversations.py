@@ -1,14 +1,15 @@
-"""The warning about a step that adds messages to a library's object."""
+"""The warning and the error about a step that adds messages to a library's object."""
 
 # ruff: noqa: F811
 import sys
+from contextlib import nullcontext
 from types import ModuleType
 
 import pytest
 from structlog.testing import capture_logs
 
 from agentnode.replay.journal.conversations import Conversations
-from tests.support.strict import app  # noqa: F401
+from tests.support.strict import app, claiming_as_last_release  # noqa: F401
 
 HELLO = {"role": "user", "content": "hello"}
 sys.modules["agentkit"] = ModuleType("agentkit")
@@ -79,3 +80,47 @@ def test_the_search_is_bounded(depth, is_found):
     conversations = Conversations([first])
     last(HELLO)
     assert bool(conversations.warning("step")) is is_found
+
+
+class FileSessionManager: ...
+
+
+def strands_agent(monkeypatch, **attributes):
+    """Return a stand-in for an agent of Strands, which certainly continues its conversation."""
+    monkeypatch.setitem(sys.modules, "strands", sys.modules["agentkit"])
+    vars(found := type("Agent", (Assistant,), {"__module__": "strands"})()).update(attributes)
+    return found
+
+
+@pytest.mark.parametrize("resumes", [False, True])
+@pytest.mark.parametrize("form", FORMS)
+async def test_a_later_step_cannot_use_a_known_agent(app, monkeypatch, form, resumes):
+    async def work(ctx):
+        assistant = strands_agent(monkeypatch)
+        await FORMS[form](ctx, assistant, HELLO)
+        if resumes:
+            await ctx.sleep(30_000)
+        await FORMS[form](ctx, assistant, HELLO)
+
+    await app.deploy(work)
+    assert "has added messages. A resumed run would continue without them" in await app.error()
+
+
+@pytest.mark.parametrize("kind", ["new", "unknown", "stored", "global", "unchanged", "spared"])
+async def test_an_agent_that_may_be_right_is_accepted(app, monkeypatch, kind):
+    monkeypatch.setitem(globals(), "shared", strands_agent(monkeypatch))
+
+    async def work(ctx):
+        one = {
+            "unknown": Assistant(),
+            "stored": strands_agent(monkeypatch, manager=FileSessionManager()),
+            "global": globals()["shared"],
+        }.get(kind) or strands_agent(monkeypatch)
+        for _ in range(2):
+            one = strands_agent(monkeypatch) if kind == "new" else one
+            await ctx.step(ask, one, "no message" if kind == "unchanged" else HELLO)
+        return "done"
+
+    with claiming_as_last_release() if kind == "spared" else nullcontext():
+        await app.deploy(work)
+    assert await app.result() == "done"
