@@ -13,9 +13,7 @@ from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
 from agentnode.handler.parenthood import in_spared_handler
 from coord.client import LimitBudget, Rate
-from coord.pb.workflow_pb2 import WorkflowDefinition
 from coord.workflow.builder import WorkflowBuilder
-from coord.workflow.pitfalls import unknown_signals
 from coord.workflow.problems import DefinitionError, Problem
 
 _P = ParamSpec("_P")
@@ -47,16 +45,12 @@ class Draft(WorkflowBuilder):
         definitions = tuple([one.definition for one in self.needs])
         return Prerequisites(definitions, self.rates, self.budgets)
 
-    def _warned(self, definition: WorkflowDefinition) -> tuple[Problem, ...]:
+    def _check_certain(self, problems: list[Problem]) -> None:
         """Raise DefinitionError for the certain mistakes, unless a spared run draws."""
-        overridden = [one for node in self.nodes.values() for one in node._overridden()]
-        nodes = {one.name: one for one in definition.nodes}
-        certain = [*self.mistakes, *overridden, *unknown_signals(nodes)]
-        if certain and not in_spared_handler():
-            raise DefinitionError(certain)
+        if (self.mistakes or problems) and not in_spared_handler():
+            raise DefinitionError([*self.mistakes, *problems])
         for problem in self.mistakes:
             self.warn(problem.message)
-        return super()._warned(definition)
 
     def free_name(self, wanted: str) -> str:
         """Return a name that no other node has: `wanted`, or with a number behind it."""

@@ -39,7 +39,7 @@ from coord.workflow.expressions import (
     Placeholder,
     path_of,
 )
-from coord.workflow.pitfalls import pitfalls_of
+from coord.workflow.pitfalls import pitfalls_of, unknown_signals
 from coord.workflow.problems import DefinitionWarning, Problem
 from coord.workflow.strict_json import json_bytes
 
@@ -473,8 +473,12 @@ class WorkflowBuilder:
         text = f"workflow {self._data['name']!r}: {message}"
         warnings.warn_explicit(text, DefinitionWarning, *self.origin, registry=_WARNED)
 
+    def _check_certain(self, problems: list[Problem]) -> None:
+        """Let a subclass reject the problems that are certainly mistakes."""
+
     def _warned(self, definition: pb.WorkflowDefinition) -> tuple[Problem, ...]:
         overridden = [one for node in self.nodes.values() for one in node._overridden()]
+        self._check_certain([*overridden, *unknown_signals(definition)])
         found = (*overridden, *pitfalls_of(definition, in_python=True))
         for problem in found:
             self.warn(problem.message)

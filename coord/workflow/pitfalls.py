@@ -15,7 +15,7 @@ def pitfalls_of(definition: pb.WorkflowDefinition, *, in_python: bool = False) -
     """Return the warnings about a valid definition. They show each fix as it is written in a file
     or, with `in_python`, in Python."""
     nodes = {node.name: node for node in definition.nodes}
-    return [*_ignored_decisions(nodes, in_python), *unknown_signals(nodes)]
+    return [*_ignored_decisions(nodes, in_python), *unknown_signals(definition)]
 
 
 def _ignored_decisions(nodes: Mapping[str, pb.NodeSpec], in_python: bool) -> Iterator[Problem]:
@@ -56,8 +56,9 @@ def _advice(name: str, approval: str, in_python: bool) -> str:
     )
 
 
-def unknown_signals(nodes: Mapping[str, pb.NodeSpec]) -> Iterator[Problem]:
+def unknown_signals(definition: pb.WorkflowDefinition) -> Iterator[Problem]:
     """Find conditions on a signal that the wait does not wait for."""
+    nodes = {node.name: node for node in definition.nodes}
     for name, node in nodes.items():
         for path, fact in comparisons(node.when, ("nodes", name, "when")):
             signals, wanted = nodes[fact.node].wait.signals, fact.value.text

@@ -745,7 +745,7 @@ async def test_nor_is_a_thread_that_does(fleet):
     def job(ctx, number):
         with ctx.lock("counter"):
             value = ctx.step(read, key=f"read {number}")
-            ctx.client.mailboxes.receive("empty", wait_ms=2_000)
+            ctx.client.topics.read("empty", wait_ms=2_000)
             ctx.step(write, value + 1)
 
     def body(ctx):
@@ -755,6 +755,7 @@ async def test_nor_is_a_thread_that_does(fleet):
         for one in jobs:
             one.result()
 
+    await fleet.cluster.client.topics.create("empty")
     handle = await fleet.start(fleet.task(body))
     await handle.result()
     assert (await fleet.states(handle), world.value) == ("COMPLETED", 2)
