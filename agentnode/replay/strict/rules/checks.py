@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from types import FunctionType
@@ -107,7 +108,8 @@ class StrictChecks(Checks):
             return None
         is_alone = self._run.branches.is_sequential and not self._visits[slot].was_held
         own = Watch(call, self._application, self._changed, self._run.warn_once, is_alone=is_alone)
-        return self._agents.watch(call, own)
+        has_framework = "strands" in sys.modules or "agent_framework" in sys.modules
+        return self._agents.watch(call, own) if has_framework else own
 
     def _changed(self, call: Call, slot: Slot, what: str | list[int]) -> Sequence[JournalWrite]:
         """An effect has happened, so its outcome is recorded together with the mistake."""

@@ -169,9 +169,8 @@ class StrictRules(Rules):
                 f' f"{call.identity[:40]}-{{order.id}}". If that renames the first effect, the'
                 " retry parks: continue it with `coord task resolve --keep`"
             )
-        if call.kind is _EFFECT and self.failures.effect_keys.has_other_secrets(
-            call, self.application
-        ):
+        may_have_secrets = call.kind is _EFFECT and (call.data.images or OWNER in call.data.values)
+        if may_have_secrets and self.failures.effect_keys.has_other_secrets(call, self.application):
             self._run.reject_unless_spared(
                 "secret",
                 f"the key of {call} already belongs to an effect with another secret, so this one"
