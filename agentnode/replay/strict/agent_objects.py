@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from functools import lru_cache
 from itertools import compress
 from typing import Any, Final
 
@@ -84,6 +83,5 @@ def _given_to(call: Call) -> list[object]:
     ]
 
 
-@lru_cache(1_024)
 def _is_conversation(kind: type) -> bool:
     return (str(kind.__module__).partition(".")[0], kind.__name__) in _CONVERSATIONS
