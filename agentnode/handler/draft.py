@@ -11,8 +11,10 @@ from typing import Any, Final, ParamSpec, TypeVar
 from agentnode.base.mistakes import NotInWorkflowError
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
+from agentnode.handler.parenthood import in_spared_handler
 from coord.client import LimitBudget, Rate
 from coord.workflow.builder import WorkflowBuilder
+from coord.workflow.problems import DefinitionError, Problem
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -35,12 +37,20 @@ class Draft(WorkflowBuilder):
         self.budget = f"{name}{BUDGET}" if budget else ""
         self.budgets = {name: budget} if budget else {}
         self.rates: dict[str, Rate] = dict(rates or {})
+        self.mistakes: list[Problem] = []  # errors, except in a spared run
 
     @property
     def prerequisites(self) -> Prerequisites:
         """What the cluster has to know, apart from the definition that is drawn."""
         definitions = tuple([one.definition for one in self.needs])
         return Prerequisites(definitions, self.rates, self.budgets)
+
+    def _check_certain(self, problems: list[Problem]) -> None:
+        """Raise DefinitionError for the certain mistakes, unless a spared run draws."""
+        if (self.mistakes or problems) and not in_spared_handler():
+            raise DefinitionError([*self.mistakes, *problems])
+        for problem in self.mistakes:
+            self.warn(problem.message)
 
     def free_name(self, wanted: str) -> str:
         """Return a name that no other node has: `wanted`, or with a number behind it."""
