@@ -60,6 +60,7 @@ from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
+from agentnode.runners.standard_logs import show_standard_logs
 from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import endpoints_of
 from coord.common.durations import parse_ms
@@ -291,6 +292,7 @@ def run(
         registry = load_registry(module)
     except LoadError as error:
         stop(EXIT_USAGE, str(error))
+    show_standard_logs(registry)
     config = _config(
         queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
     )

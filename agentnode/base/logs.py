@@ -128,25 +128,32 @@ def escape_by_default() -> None:
         processors[-1] = ConsoleLines(colors=sys.stdout is not None and sys.stdout.isatty())
 
 
-def configure(log_format: str = "console", level: str = "info") -> None:
-    """Set up structlog for this process."""
+def processors_for(log_format: str) -> list[Any]:
+    """Return the structlog processors that turn an event into a line."""
     import structlog
 
     from coord.common.escapes.logs import ConsoleLines
+
+    return [
+        structlog.processors.add_log_level,
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        # Unlike the console renderer's own tracebacks, these show no values of variables.
+        structlog.processors.format_exc_info,
+        structlog.processors.JSONRenderer()
+        if log_format == "json"
+        else ConsoleLines(colors=sys.stderr.isatty()),
+    ]
+
+
+def configure(log_format: str = "console", level: str = "info") -> None:
+    """Set up structlog for this process."""
+    import structlog
 
     _settings[:] = [log_format, level]
     if logging.lastResort is not None:
         logging.lastResort.setFormatter(_Escaping())
     structlog.configure(
-        processors=[
-            structlog.processors.add_log_level,
-            structlog.processors.TimeStamper(fmt="iso", utc=True),
-            # Unlike the console renderer's own tracebacks, these show no values of variables.
-            structlog.processors.format_exc_info,
-            structlog.processors.JSONRenderer()
-            if log_format == "json"
-            else ConsoleLines(colors=sys.stderr.isatty()),
-        ],
+        processors=processors_for(log_format),
         wrapper_class=structlog.make_filtering_bound_logger(logging.getLevelName(level.upper())),
         logger_factory=structlog.PrintLoggerFactory(cast(TextIO, Unbreakable(sys.stderr))),
     )

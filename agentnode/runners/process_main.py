@@ -43,6 +43,7 @@ from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import guarded, new_loop
 from agentnode.runners.process_client import MAX_LINE_BYTES, PULSE_S
 from agentnode.runners.quarantine import is_suspect
+from agentnode.runners.standard_logs import show_standard_logs
 from coord.client import Client
 from coord.client.tasks.emitting import Emitter
 from coord.common.processes.file_limit import inherit_file_limit
@@ -321,6 +322,8 @@ def main(load: Callable[[str], Registry] = load_registry) -> None:
         registry = load(reference)
     except LoadError as error:
         registry = error
+    else:
+        show_standard_logs(registry)
     identity.release_keys()  # the application may have loaded them from an environment file
     start_export(quiet=True)  # the worker has reported any problem
     with asyncio.Runner(loop_factory=new_loop) as runner:
