@@ -60,6 +60,11 @@ def keep_existing_rates() -> None:
     _is_outdated = True
 
 
+def is_outdated() -> bool:
+    """Return whether this process runs a stored release, whose code cannot be corrected."""
+    return _is_outdated
+
+
 async def with_prerequisites(
     client: Client, needed: Prerequisites, call: Callable[[], Awaitable[T]]
 ) -> T:

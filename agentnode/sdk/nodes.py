@@ -24,6 +24,7 @@ from agentnode.handler.draft import current, workflow_only
 from agentnode.sdk.computed import split_computed
 from agentnode.sdk.maps import with_lists
 from agentnode.sdk.options import rates_of, spec_of
+from agentnode.sdk.shadowing import refuse_shadowing
 from agentnode.sdk.signature import TaskSignature
 from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
@@ -250,11 +251,7 @@ def map_node(
     if "finish_all" in signature.names:  # the function's own parameter keeps its name
         rules.pop("finish_all", None)
     others = {name: value for name, value in kwargs.items() if name not in rules}
-    for rule in rules.keys() & signature.names[len(args) :]:
-        current().warn(
-            f"{rule}= is an option of the map, so the parameter {rule!r} of {name!r} does not get"
-            " it: rename the parameter, or pass it by position"
-        )
+    refuse_shadowing(name, signature, "map", args, rules)
     args, others = with_lists(name, signature, args, others, batched=rules.get("batch", 1) != 1)
     node = task_node(name, signature, options, args, others)
     node.result_type = signature.type_of_results

@@ -27,6 +27,7 @@ from agentnode.sdk.maps import with_lists
 from agentnode.sdk.middleware.submits import around_submit
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.options import Concurrency, keys_of_workflow
+from agentnode.sdk.shadowing import unshadowed
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, handle_of, workflow_result
 from coord.client import (
@@ -141,6 +142,7 @@ class WorkflowFunction(Generic[P, R]):
         """The agent's version, if it has one."""
         return None if self._registry is None else self._registry.app_version
 
+    @unshadowed
     async def start(
         self,
         *args: Any,
@@ -263,11 +265,13 @@ class WorkflowFunction(Generic[P, R]):
         """Return a handle to an existing run, such as one started by another process."""
         return WorkflowHandle(workflow_id, self._connections, self.result_type)
 
+    @unshadowed
     def node(self, *args: Any, abandon: bool = False, **kwargs: Any) -> Node[R]:
         """Add this workflow as a child node of the workflow being defined. With `abandon`, the
         child keeps running if the parent is cancelled."""
         return self._added(self.result_type, abandon, args, kwargs)
 
+    @unshadowed
     def map(
         self,
         items: Mappable,

@@ -47,10 +47,6 @@ async def broken() -> Any:
 
 
 @agent.task()
-async def windowed(item: int, window: int = 0) -> None: ...
-
-
-@agent.task()
 async def ask_later(ctx: Context) -> None:
     await ctx.sleep(1_000)
     ctx.spawn(approve, "boss", question="Really?")
@@ -110,7 +106,6 @@ WARNED: dict[str, tuple[Callable[..., Any], str]] = {
     "join": (lambda: pay.node(rate.node(1)).join("any").join("all"), r"join\(\) on 'pay'"),
     "input": (lambda: pay.node().input(1).input(2), "pass all arguments in one call"),
     "args": (lambda: pay.node().args(1).input(2), r"either args\(\) or input\(\)"),
-    "window": (lambda: windowed.map([1], window=5), "window= is an option of the map"),
 }
 
 
