@@ -128,7 +128,7 @@ class NumberedBranches(Branches):
                     yield Activity.ACQUIRING
             elif state.is_inside("acquire"):
                 yield Activity.ACQUIRING if is_own else Activity.BUSY
-            elif not state.is_waiting() or (is_own and state.has_timeout()):
+            elif not state.is_waiting() or ((is_own or state.is_of_pool()) and state.has_timeout()):
                 yield Activity.SLEEPING if is_own else Activity.BUSY
 
 

@@ -214,3 +214,36 @@ async def test_only_a_handler_that_has_read_a_future_answers_its_failure(app, re
     else:
         assert "is final" in await app.error()
         assert world.ledger == ["other"]
+
+
+@pytest.mark.slow
+async def test_a_thread_that_replays_its_lock_block_late_is_no_deadlock(app, monkeypatch):
+    may_start, has_lock = threading.Event(), threading.Event()
+
+    def body(ctx):
+        def holder():
+            may_start.wait(timeout=600)
+            with ctx.lock("ledger", key="holder"):
+                has_lock.set()
+                ctx.wait("go")
+                return ctx.step(act, "holder")
+
+        def waiter():
+            has_lock.wait()
+            with ctx.lock("ledger", key="waiter"):
+                return ctx.step(act, "waiter")
+
+        with ThreadPoolExecutor(2) as pool:
+            return [one.result() for one in [pool.submit(holder), pool.submit(waiter)]]
+
+    may_start.set()
+    await app.deploy(body)
+    await ended(app, ["SUSPENDED"])
+    may_start.clear()
+    await app.task.signal("go")
+    with monkeypatch.context() as patch:  # the clock would stop for the late thread
+        patch.setattr("coord.testing.virtual_time._THREAD_PATIENCE_S", 0.01)
+        await app.cluster.advance(30)
+    may_start.set()
+    await ended(app)
+    assert await app.result() == world.ledger == ["holder", "waiter"]
