@@ -22,6 +22,8 @@ from agentnode.base.spending import UNCOUNTED_CHARGE, knows_its_step
 from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
+from agentnode.handler.logged import line_only_logs
+from agentnode.interpreter.stack import calling_line
 from agentnode.replay.calls.asides import note_key_read
 from agentnode.replay.calls.locks import Locks
 from agentnode.replay.calls.retry_policy import Retry, policy_of, retrying
@@ -84,14 +86,15 @@ class BaseContext:
 
     @property
     def attempt(self) -> int:
-        """1 for the first attempt. A strict run can read it only inside a step."""
+        """1 for the first attempt. Outside a step, a strict run can only log it."""
         run = self._run
-        if run.rules.checks.are_fatal and not run.is_in_step() and run.is_in_handler:
+        is_outside = run.rules.checks.are_fatal and not run.is_in_step() and run.is_in_handler
+        if is_outside and not line_only_logs(*calling_line(), "attempt"):
             run.break_with(
                 ReplayError(
                     "the handler reads ctx.attempt outside a step, so a retry could take another"
-                    " path than the run has recorded. Read it inside a step, use ctx.logger, which"
-                    " logs it, or retry a step with ctx.retrying"
+                    " path than the run has recorded. Read it inside a step or directly in a call"
+                    " that logs it, or retry a step with ctx.retrying"
                 )
             )
         return self._read("attempt", self._attempt, 1)
