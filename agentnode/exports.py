@@ -1,6 +1,7 @@
 """The public names of `agentnode`, including those of the client that most applications need."""
 
 from agentnode.base.durations import days, hours, minutes, permille, seconds
+from agentnode.base.service_classes import service
 from agentnode.config import WorkerConfig
 from agentnode.errors import (
     ApprovalRejectedError,
@@ -151,5 +152,6 @@ __all__ = [
     "minutes",
     "permille",
     "seconds",
+    "service",
     "wait_for",
 ]

@@ -513,7 +513,7 @@ class AsyncTaskContext(BaseContext):
                 argument.refuse()
         if type(act) is MethodType and act == self.exec:
             (act, kwargs), args = Execution(self._run, *args, **kwargs).as_call(blocks=False), ()
-        call = effect_of(act, args, kwargs, key)._replace(repeatable=repeatable)
+        call = effect_of(act, args, kwargs, key, repeatable, self._run.is_spared)
         return await self._new_call(self._run, call, origin).once(repeatable)
 
 
@@ -635,7 +635,7 @@ class TaskContext(BaseContext):
         self._check_process()
         if type(act) is MethodType and act == self.exec:
             (act, kwargs), args = Execution(self._run, *args, **kwargs).as_call(blocks=True), ()
-        call = effect_of(act, args, kwargs, key)._replace(repeatable=repeatable)
+        call = effect_of(act, args, kwargs, key, repeatable, self._run.is_spared)
         return self._new_call(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
 
     def exec(

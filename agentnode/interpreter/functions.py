@@ -6,12 +6,16 @@ from __future__ import annotations
 
 import dis
 import functools
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from inspect import Signature
 from types import (
     CellType,
     CodeType,
     FunctionType,
+    MethodType,
+    SimpleNamespace,
 )
 from typing import Any
 
@@ -97,3 +101,32 @@ def words_in(code: CodeType) -> Iterator[object]:
             yield from words_in(one)
         elif isinstance(one, str) and "<locals>" not in one:
             yield one
+
+
+def mocked(function: Any) -> Any:
+    """Return an object with the name, annotations and global variables of the function that a mock
+    from `create_autospec` stands for, or None for anything else."""
+    if (module := sys.modules.get("unittest.mock")) is None:
+        return None
+    while isinstance(function, functools.partial):
+        function = function.func
+    function = function.__func__ if type(function) is MethodType else function
+    mock = vars(function).get("mock") if type(function) is FunctionType else function
+    if not issubclass(type(mock), module.NonCallableMock):
+        return None
+    if not isinstance(signature := getattr(function, "__signature__", None), Signature):
+        return None
+    written = {name: one.annotation for name, one in signature.parameters.items()}
+    written["return"] = signature.return_annotation
+    # A mock has no reference to the function, but the helper that checks its arguments names the
+    # function's module.
+    if function is mock:
+        check = getattr(type(mock), "_mock_check_sig", None)
+    else:
+        check = globals_of(function).get("_checksig_")
+    home = sys.modules.get(getattr(check, "__module__", ""))
+    return SimpleNamespace(
+        __annotations__={name: one for name, one in written.items() if one is not signature.empty},
+        __name__=getattr(check, "__name__", type(mock).__name__),
+        __globals__=vars(home) if home else {},
+    )

@@ -29,7 +29,7 @@ signature shows it: some examples omit it, because they are written for plain fu
 SECTIONS = {
     "Agents and tasks": "Agent TaskFunction Handle gather as_completed Retry Concurrency key",
     "Inside a handler": "Context TaskContext current_context ChildHandle BlockingChildHandle"
-    " TaskBoard BlockingTaskBoard Message Event",
+    " TaskBoard BlockingTaskBoard Message Event service",
     "Workflows": "WorkflowFunction WorkflowHandle Node approve wait_for delay each Result Results"
     " Item WorkflowEnd WorkflowBudget",
     "Units": "seconds minutes hours days permille micro",

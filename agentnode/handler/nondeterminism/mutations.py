@@ -1,5 +1,5 @@
 """The statements with which a step visibly changes its arguments, its captured variables or its
-object. A library's object, such as a client, is not data, so a step may change it."""
+object. A service or a library's object, such as a client, is not data, so a step may change it."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from agentnode.base.service_classes import is_service
 from agentnode.handler.nondeterminism.application import Application
 from agentnode.handler.nondeterminism.names import CONTEXT, Function, Instance, member
 from agentnode.replay.strict.application import is_library
@@ -36,11 +37,13 @@ Given = Mapping[str, tuple[Function, ast.expr]]
 
 
 class Mutation(NamedTuple):
-    """`is_certain` if the data differs after every execution of the `node`."""
+    """`is_certain` if the data differs after every execution of the `node`. `owner` is the
+    application's class whose attribute it changes, if that is known."""
 
     node: ast.stmt | ast.expr
     what: str
     is_certain: bool
+    owner: type | None = None
 
 
 class _Type(NamedTuple):
@@ -114,10 +117,12 @@ class _Search:
 
     def _change(self, node: ast.expr, target: ast.expr, always: bool) -> Iterator[Mutation]:
         root, is_data = target, self._type_of(self._step, target).is_data
-        while self._type_of(self._step, root).is_data is not False:
+        owner = None
+        while (found := self._type_of(self._step, root)).is_data is not False:
+            owner = owner or found.of
             if not isinstance(root, ast.Attribute | ast.Subscript):
                 if isinstance(root, ast.Name) and (what := self._described(root.id)):
-                    yield Mutation(node, what, always and bool(is_data))
+                    yield Mutation(node, what, always and bool(is_data), owner)
                 return
             root = root.value
 
@@ -164,6 +169,8 @@ class _Search:
             if isinstance(value, type)
             else type(value)
         )
+        if is_service(kind):
+            return _Type(False, kind)
         if kind.__name__ in _CONTAINERS:
             return _Type(True)
         if kind.__module__ in ("builtins", "typing", "types", "dataclasses"):

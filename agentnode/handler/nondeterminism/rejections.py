@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple, cast
 
 from agentnode.base.logs import get_logger
+from agentnode.base.service_classes import service_remedy
+from agentnode.handler.logged import is_only_logged
 from agentnode.handler.nondeterminism.application import (
     DURABLE,
     MAX_FUNCTIONS,
@@ -101,11 +103,11 @@ class _Scan:
                 self._visit_attribute(_Site(function, node), name)
 
     def _visit_attribute(self, site: _Site, name: str) -> None:
-        if name == "attempt":
+        if name == "attempt" and not is_only_logged(site.node, site.function.parents):
             self._add(
                 site,
-                "ctx.attempt is read outside a step. Read it inside a step, use ctx.logger, which"
-                " logs it, or retry a step with ctx.retrying",
+                "ctx.attempt is read outside a step. Read it inside a step or directly in a call"
+                " that logs it, or retry a step with ctx.retrying",
             )
         elif name in _CHECKPOINTS:
             self._checkpoints.append(site)
@@ -158,6 +160,9 @@ class _Scan:
                 f"a step changes {one.what}, which a replay would not do. Return the new value, and"
                 " apply it in the handler"
             )
+            if one.owner is not None:
+                changed = one.node.func.value if isinstance(one.node, ast.Call) else one.node  # type: ignore[attr-defined]
+                text += f". The change is to {ast.unparse(changed)}. {service_remedy(one.owner)}"
             self.found.append(Rejection(f"{step.file}:{one.node.lineno}", text, is_certain))
         self._visit(step, in_step=True)
 

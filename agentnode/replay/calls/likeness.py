@@ -10,6 +10,7 @@ from itertools import chain, islice
 from types import FunctionType, MethodType
 from typing import Any, Final
 
+from agentnode.base.service_classes import is_service
 from agentnode.interpreter.functions import code_object
 from agentnode.replay.journal.argument_hashes import all_fields, has_fields
 from agentnode.replay.journal.arguments import sampled_text
@@ -85,7 +86,7 @@ def _split(roots: Iterable[object], shared: Container[int]) -> tuple[list[object
         is_container = has_fields(value) or isinstance(value, dict | list | tuple | set | frozenset)
         if type(value) in IMMUTABLE or isinstance(value, SCALARS):
             data.append(value)
-        elif not is_container or id(value) in shared:
+        elif not is_container or id(value) in shared or is_service(type(value)):
             objects.append(value)
         else:
             members = all_fields(value) if has_fields(value) else value

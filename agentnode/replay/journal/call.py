@@ -12,13 +12,14 @@ import hashlib
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
-from types import FunctionType
+from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.mistakes import missing_function, not_a_function
 from agentnode.base.outcome import text_of
 from agentnode.base.values import encode
 from agentnode.errors import PermanentError, SideEffectNotDoneError
+from agentnode.interpreter.functions import mocked, parameters_of
 from agentnode.replay.journal.argument_hashes import (
     ENCODERS,
     Fields,
@@ -34,6 +35,7 @@ from agentnode.replay.journal.lease_paths import portable
 from agentnode.replay.journal.outcomes import (
     decode_outcome,
     encode_outcome,
+    refusal,
     require_schema,
     return_type,
     round_trip,
@@ -147,6 +149,8 @@ def name_of(function: object) -> str:
         return function.__name__
     while isinstance(function, functools.partial):
         function = function.func
+    if type(function) is not MethodType:
+        function = mocked(function) or function  # whose own name may be another mock
     return str(getattr(function, "__name__", None) or type(function).__name__)
 
 
@@ -177,7 +181,7 @@ def step_of(
             name, identity, former = _identity(function, args, context, given_fields)
             former = former or _identity(function, args, context, without_defaults)[1]
             generated = generated_fields([args, kwargs])
-    returns, named = return_type(function, name), key is not None
+    returns, named = return_type(function, name, args, kwargs, True), key is not None
     return Call(
         Kind.STEP,
         identity,
@@ -198,6 +202,8 @@ def effect_of(
     args: Sequence[Any],
     kwargs: Mapping[str, Any],
     key: str | None,
+    repeatable: bool = False,
+    is_spared: bool = False,
 ) -> Call:
     """Return the call of an effect from the arguments of `once`: a function with its arguments and
     a key, or a name and a function without arguments."""
@@ -211,7 +217,7 @@ def effect_of(
             raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
         if not callable(functions[0]):
             raise not_a_function("once", functions[0], ", key=...")
-        return Call(Kind.EFFECT, check_key(name), True, Any, functions[0])
+        return Call(Kind.EFFECT, check_key(name), True, Any, functions[0], repeatable=repeatable)
     if not callable(act):
         raise not_a_function("once", act, ", key=...")
     if key is None:
@@ -219,8 +225,27 @@ def effect_of(
             "once needs a key that distinguishes this effect from the task's other effects: "
             f"write ctx.once({name_of(act)}, ..., key={name_of(act)!r})"
         )
-    returns = require_schema(return_type(act, key), key)
-    return Call(Kind.EFFECT, check_key(key), True, returns, act, args, kwargs)
+    returns = require_schema(return_type(act, key, args, kwargs, is_spared), key)
+    if not is_spared:
+        _refuse_shadowing(act, args, ("key", "repeatable") if repeatable else ("key",))
+    return Call(
+        Kind.EFFECT, check_key(key), True, returns, act, args, kwargs, repeatable=repeatable
+    )
+
+
+def _refuse_shadowing(act: Any, args: Sequence[Any], options: Sequence[str]) -> None:
+    """Raise if an option of `once` names a parameter that the call leaves unbound."""
+    if act is asyncio.to_thread and args:
+        act, *args = args
+    names, bound = parameters_of(act, keyword_only=True), len(args) + (type(act) is MethodType)
+    for option in options:
+        if option in names and option not in parameters_of(act)[:bound]:
+            name = name_of(act)
+            raise refusal(
+                f"{option}= is an option of ctx.once, so the parameter `{option}` of {name} does"
+                " not get it. To pass it on, write"
+                f" ctx.once(functools.partial({name}, {option}=...), ...)"
+            )
 
 
 def wait_of(signals: Sequence[str], key: str | None) -> Call:

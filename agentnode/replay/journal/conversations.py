@@ -9,6 +9,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, Final
 
+from agentnode.base.service_classes import is_service
 from agentnode.replay.journal.mutations import IMMUTABLE
 
 _MAX_HOLDERS: Final = 8
@@ -74,5 +75,5 @@ def _attributes(value: object) -> dict[str, Any]:
     if kind.__dictoffset__ and str(kind.__module__).partition(".")[0] not in _NOT_SEARCHED:
         with suppress(Exception):  # a proxy may compute its `__dict__`
             if type(found := object.__getattribute__(value, "__dict__")) is dict:
-                return found
+                return {} if is_service(kind) else found
     return {}

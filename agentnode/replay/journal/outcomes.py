@@ -14,7 +14,8 @@ import itertools
 import json
 import operator
 import re
-from collections.abc import AsyncIterable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from types import FunctionType, UnionType
 from typing import Annotated, Any, Final, Protocol, get_args, get_origin
 
@@ -25,7 +26,8 @@ from agentnode.base.ports import JournalEntry
 from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
-from agentnode.interpreter.functions import captured_names, code_object
+from agentnode.interpreter.functions import captured_names, code_object, mocked
+from agentnode.replay.journal.generics import GenericReturn, generic_return
 from coord.client.serializer.annotations import annotation_of, written_annotations
 from coord.client.serializer.doubts import doubt
 from coord.client.serializer.dropping import dropped_fields, renamed_fields, without_dropped
@@ -246,29 +248,41 @@ def signal_value(entry: JournalEntry, returns: Any) -> Any:
         ) from None
 
 
-def return_type(function: Callable[..., Any], name: str) -> Any:
-    """Return the annotation by which outcomes are read: Any for those that are plain JSON."""
+def return_type(
+    function: Callable[..., Any],
+    name: str,
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    is_spared: bool,
+) -> Any:
+    """Return the annotation by which the outcome of a call is read: Any if that is plain JSON."""
     is_plain = type(function) is FunctionType and not function.__dict__
-    one = function if is_plain else annotated(function)
+    mock = None if is_plain else mocked(function)
+    one = function if is_plain else mock or annotated(function)
     written = written_annotations(one).get("return", Any)
     if written is Any:
         return Any
-    source = code_object(one) or one
-    key = id(source), id(written)
-    known = _return_types.get(key)
-    if known is None:
-        if set(re.findall(r"\w+", str(written))).intersection(captured_names(one)):
-            return _resolved(one, name)  # each run of the enclosing function has its own classes
-        if len(_return_types) >= _MAX_CACHED:
-            _return_types.clear()
-        known = _return_types[key] = _resolved(one, name), (source, written)
-    return known[0]
+    if mock is not None:
+        found = _declared_by_mock(mock, name)
+    elif (known := _return_types.get((id(code_object(one) or one), id(written)))) is not None:
+        found = known[0]
+    else:
+        found = _declared(one, name)
+        # Each run of an enclosing function has its own classes.
+        if not set(re.findall(r"\w+", str(written))).intersection(captured_names(one)):
+            if len(_return_types) >= _MAX_CACHED:
+                _return_types.clear()
+            source = code_object(one) or one
+            _return_types[id(source), id(written)] = found, (source, written)
+    if type(found) is GenericReturn:
+        return _resolved(functools.partial(found.of_call, function, args, kwargs, is_spared), name)
+    return found
 
 
 def require_schema(returns: Any, name: str) -> Any:
     """Return the `return_type` of a call that cannot be repeated if its outcome is unusable."""
     if returns is _NO_SCHEMA:
-        raise _refusal(
+        raise refusal(
             f"the return annotation of {name!r} cannot be used: pydantic has no schema for it, so"
             " the outcome might not be recorded. Return and annotate plain data, a model or a"
             " dataclass"
@@ -276,22 +290,39 @@ def require_schema(returns: Any, name: str) -> Any:
     return returns
 
 
-def _refusal(text: str) -> PermanentError:
+def refusal(text: str) -> PermanentError:
     """Stop a strict run even if it catches the error, as an agent loop does for its tools."""
     doubt(text)
     return PermanentError(text)
 
 
-def _resolved(one: Any, name: str) -> Any:
+def _declared(one: Any, name: str) -> Any:
+    """Return a function's return type, or a `GenericReturn` if that depends on the arguments."""
+    with suppress(*UNUSABLE):  # which `_resolved` reports
+        if generic := generic_return(one, annotation_of(one, "return")):
+            return generic
+    return _resolved(lambda: annotation_of(one, "return"), name)
+
+
+def _declared_by_mock(one: Any, name: str) -> Any:
+    """A mock has no closure or type parameters in which to look up the names of an annotation."""
     try:
-        found = annotation_of(one, "return")
+        annotation_of(one, "return", search=False)
+    except UNUSABLE:
+        return Any
+    return _declared(one, name)
+
+
+def _resolved(annotation: Callable[[], Any], name: str) -> Any:
+    try:
+        found = annotation()
         if found in (bytes, type(None)):
             return Any
         return _storable(found, name)
     except PydanticSchemaGenerationError:
         return _NO_SCHEMA
     except UNUSABLE as error:
-        raise _refusal(
+        raise refusal(
             f"the return annotation of {name!r} cannot be used: {text_of(error)}"
         ) from None
 
@@ -305,7 +336,7 @@ def _storable(annotation: Any, name: str) -> Any:
         is_union = get_origin(annotation) is UnionType
         members = get_args(annotation) if is_union else [annotation]
         if not (others := [one for one in members if not _is_stream(get_origin(one) or one)]):
-            raise _refusal(_STREAM.format(name)) from None
+            raise refusal(_STREAM.format(name)) from None
         annotation = functools.reduce(operator.or_, others)
     _ = ValueType(annotation).fingerprint  # this also resolves the names in its classes
     return annotation

@@ -15,6 +15,7 @@ from types import CellType, SimpleNamespace
 from typing import Any, Final
 
 from agentnode.base.ports import JournalWrite
+from agentnode.base.service_classes import is_service
 from agentnode.interpreter.coroutines import WatchedCoroutine
 from agentnode.interpreter.functions import cells_of
 from agentnode.interpreter.gemini_chats import history_length
@@ -24,6 +25,7 @@ from agentnode.replay.journal.conversations import Conversations
 from agentnode.replay.journal.functions import inner_function, parameter_name
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.attributes import Place, Places
 from agentnode.replay.strict.containers import content_of, is_container, state_of
 from agentnode.replay.strict.data import (
     ATTRIBUTE,
@@ -41,9 +43,9 @@ from coord.client.serializer.plain import DICTS
 
 _UNREADABLE: Final = ""  # in place of a name, once the data cannot be read any more
 
-Report = Callable[[Call, Slot, str | list[int]], Sequence[JournalWrite]]
-"""Called with the name of what a call has changed, or with the number of messages that it has added
-to each of its `Data.chats`. It returns items to write, or raises."""
+Report = Callable[[Call, Slot, str | list[int], Place], Sequence[JournalWrite]]
+"""Called with the name and the place of what a call has changed, or with the number of messages
+that it has added to each of its `Data.chats`. It returns items to write, or raises."""
 
 
 class Watch:
@@ -119,10 +121,13 @@ class Watch:
             own = [*self._own, *(one for one in names if one or one not in self._foreign)]
             names = [one for one in own if one in self._foreign or one in lasting]
         if not names and any(added := [history_length(one) - old for one, old in self._chats]):
-            return self._report(self._call, slot, added)
+            return self._report(self._call, slot, added, Place())
         if not names and (warning := self._conversations.warning(self._call)):
             self._warn("conversation", warning)
-        return self._report(self._call, slot, described(self._call, names[0])) if names else ()
+        if not names:
+            return ()
+        place = Places(self._call, self._application).of_change(names[0], self._before)
+        return self._report(self._call, slot, described(self._call, names[0]), place)
 
     def _changed_since(self, old: Data) -> list[str]:
         call, reader = self._call, Reader(self._application)
@@ -189,6 +194,8 @@ def _holders_of(call: Call, reader: Reader) -> list[object]:
         value = todo.pop()
         kind = type(value)
         if kind in (str, int, float) or id(value) in found or isinstance(value, type):
+            continue
+        if is_service(kind):
             continue
         if isinstance(value, FUNCTIONS):
             found[id(value)] = value

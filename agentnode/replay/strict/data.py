@@ -44,9 +44,11 @@ import msgpack
 import pydantic
 
 from agentnode.base.outcome import text_of
+from agentnode.base.service_classes import is_service
 from agentnode.interpreter.functions import captured_by, defaults_of, globals_of, is_nested
 from agentnode.interpreter.gemini_chats import chat_classes
 from agentnode.replay.journal.exceptions import type_name
+from agentnode.replay.journal.generics import is_annotation
 from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
@@ -70,6 +72,7 @@ _BUILT_IN_METHODS: Final = (BuiltinMethodType, MethodWrapperType)
 _CACHED_FUNCTION: Final = type(lru_cache(len))
 FUNCTIONS: Final = (FunctionType, MethodType, partial, _CACHED_FUNCTION, *_BUILT_IN_METHODS)
 _ITERATOR_MODULES: Final = ("builtins", "itertools", "collections", "_collections", "_csv")
+_TYPING: Final = ("types", "typing", "collections.abc")
 _ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "__setitem__")
 # A replayed exception has other frames, so a traceback is left out, up to the end of its string.
 _TRACEBACK: Final = "Traceback (most recent call last):"
@@ -88,11 +91,16 @@ encode_plain: Final = json.JSONEncoder(
 
 
 class UnusableError(Exception):
-    """A value cannot identify a call. The message completes "the call's data includes"."""
+    """A value cannot identify a call. The message completes "the call's data includes".
+    `culprit` is that value, or the object that has it in a `field`."""
+
+    def __init__(self, text: str, culprit: object = None, field: str = "") -> None:
+        super().__init__(text)
+        self.culprit, self.field = culprit, field
 
 
 class OpaqueError(Exception):
-    """A reader that must be complete has met a library's object."""
+    """A reader that must be complete has met a library's object or a service."""
 
 
 @dataclasses.dataclass(slots=True, eq=False)  # a library's `==` may raise
@@ -108,12 +116,16 @@ class Data(NamedTuple):
 
     `images` has an entry for each value that may be mutable, with what a step could change although
     it identifies nothing: the order of keys, and a `State` for each object left out. For
-    built-in data, that is a list of its `image_of` alone."""
+    built-in data, that is a list of its `image_of` alone.
+
+    `objects` has each object whose attributes count, by its ID and after those inside it, with a
+    `NAME=TEXT` for each attribute."""
 
     digest: str
     values: dict[str, Any]
     texts: list[bytes]
     images: dict[str, Any]
+    objects: dict[int, tuple[object, list[str]]]
 
     def left_out(self) -> list[object]:
         """Return the libraries' objects among the values that identify nothing, such as clients."""
@@ -172,15 +184,26 @@ def filled_by(function: object) -> object:
     """Return the container to which a method such as `log.append` adds, or None for any other
     function. It is no part of the data, so it must be outside the run."""
     if isinstance(function, _BUILT_IN_METHODS) and function.__name__ in _ADDING:
-        return function.__self__ if isinstance(function.__self__, _CONTAINERS) else None
+        owner, kind = function.__self__, type(function.__self__)
+        return owner if isinstance(owner, _CONTAINERS) and not is_service(kind) else None
     return None
 
 
 class Reader:
     """Reads the data of one call. `check_generated` gets each object whose attributes count.
-    With `is_complete`, a library's object is an error, since the caller serializes it."""
+    With `is_complete`, a library's object or a service is an error, since the caller serializes
+    it."""
 
-    __slots__ = ("_application", "_check_generated", "_has_gap", "_image", "_is_complete", "_seen")
+    __slots__ = (
+        "_application",
+        "_check_generated",
+        "_has_gap",
+        "_image",
+        "_is_complete",
+        "_objects",
+        "_seen",
+        "has_annotation",
+    )
 
     def __init__(
         self,
@@ -192,7 +215,9 @@ class Reader:
         self._application, self._check_generated = application, check_generated
         self._is_complete = is_complete
         self._has_gap = False  # an object was left out
+        self.has_annotation = False  # it has read a value for which `annotations` has a digest
         self._image: list[object] = []  # see `Data.images`
+        self._objects: dict[int, tuple[object, list[str]]] = {}  # see `Data.objects`
         self._seen: dict[int, tuple[object, Any]] = {}  # by ID, which the object keeps in use
 
     def values_of(
@@ -231,7 +256,9 @@ class Reader:
         kind: type = type(owner)
         if self.is_library(kind):
             return {OWNER: owner}
-        if _is_value(kind):
+        if is_service(kind):
+            found = {OWNER: kind.__name__}
+        elif _is_value(kind):
             found = {OWNER: owner}
         else:
             found, attributes = {OWNER: kind.__name__}, self._attributes(owner)
@@ -272,7 +299,7 @@ class Reader:
             if shown is not None or name[0] == "#":
                 texts.append(pair((name, shown)))
                 kept[name] = value
-        return Data(_digest_of(texts), kept, texts, images)
+        return Data(_digest_of(texts), kept, texts, images, self._objects)
 
     def is_library(self, kind: type) -> bool:
         return is_library(str(kind.__module__), self._application.package)
@@ -348,6 +375,10 @@ class Reader:
 
     def _of_object(self, value: Any) -> Any:
         kind: type = type(value)
+        if is_service(kind):
+            if self._is_complete:
+                raise OpaqueError(kind.__name__)
+            return None
         if isinstance(value, list | tuple | deque):
             found: Any = list(map(self._plain, value))
         elif isinstance(value, (DICTS, MappingProxyType)):
@@ -401,6 +432,7 @@ class Reader:
 
     def _of_function(self, function: Any) -> Any:
         name = getattr(getattr(function, "func", function), "__name__", "")
+        name = name if isinstance(name, str) else ""  # as that of a mock is not
         is_complete, self._is_complete = self._is_complete, False
         try:
             return [name, self.read(self.values_of(function, (), {}, is_callback=True)).digest]
@@ -417,11 +449,14 @@ class Reader:
         attributes = self._attributes(value)
         texts = ((name, self._text(attributes[name])) for name in sorted(attributes))
         listed = [f"{name}={text}" for name, text in texts if text != "null"]
+        self._objects[id(value)] = value, listed
         return {type(value).__name__: hashlib.sha256("\0".join(listed).encode()).hexdigest()}
 
     def _of_library_object(self, value: Any) -> Any:
         """A library's record, such as a chat message, is data unless it holds a client."""
         kind = type(value)
+        if kind.__module__ in _TYPING and is_annotation(value):
+            self.has_annotation = True
         if (state := state_of(value)) is not None:
             pass  # a queue or an event
         elif isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
@@ -433,11 +468,11 @@ class Reader:
             del self._image[start:]
         elif kind is CoroutineType:
             raise UnusableError(
-                "a coroutine, whose arguments it cannot see: await it inside the step"
+                "a coroutine, whose arguments it cannot see: await it inside the step", value
             )
         elif isinstance(value, Iterator | AsyncGeneratorType) and not isinstance(value, io.IOBase):
             if kind.__module__ in _ITERATOR_MODULES:
-                raise UnusableError("an iterator, which reading would use up: pass a list")
+                raise UnusableError("an iterator, which reading would use up: pass a list", value)
         elif hasattr(kind, "__array__"):
             with suppress(TypeError, RuntimeError):  # it is not in main memory, for example
                 array = value.__array__()
@@ -463,7 +498,7 @@ def _imaging(kind: Any) -> tuple[object, Callable[[Any], object]]:
     if kind is datetime or kind in SCALARS:
         return tag, str
     has_fields = issubclass(kind, pydantic.BaseModel) or dataclasses.is_dataclass(kind)
-    if not has_fields or _is_value(kind) or issubclass(kind, BaseException):
+    if not has_fields or _is_value(kind) or is_service(kind) or issubclass(kind, BaseException):
         raise TypeError(kind)
     return tag, _attributes_of
 

@@ -27,7 +27,9 @@ from agentnode.replay.journal.marks import Hints, digest, scope_in
 from agentnode.replay.journal.outcomes import require_schema, return_type
 from agentnode.replay.journal.slots import Address, Slot, shortened
 from agentnode.replay.strict import factories
+from agentnode.replay.strict.annotations import with_parameters
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.attributes import Places
 from agentnode.replay.strict.data import (
     FUNCTION,
     Data,
@@ -51,9 +53,13 @@ class Identities:
     """Identifies the calls of one run. `reject` ends the task with a message."""
 
     def __init__(
-        self, application: Application, history: History, reject: Callable[[str], NoReturn]
+        self,
+        application: Application,
+        history: History,
+        reject: Callable[[str], NoReturn],
+        is_spared: bool = False,
     ) -> None:
-        self.application = application
+        self.application, self._is_spared = application, is_spared
         self.past: Past | None = None  # in a replay
         # The steps whose framework stores the values that it generates, by scope.
         self.resumable: dict[str, CurrentNode] = {}
@@ -79,7 +85,8 @@ class Identities:
             function, args = args[0], args[1:]
         name = name_of(function) if key is None else check_key(key)
         module = str(getattr(inner_function(function), "__module__", ""))
-        fields = return_type(function, name), function, args, kwargs, False, in_thread
+        returns = return_type(function, name, args, kwargs, self._is_spared)
+        fields = returns, function, args, kwargs, False, in_thread
         call = Call(Kind.STEP, name, True, *fields)
         if key is not None and module.startswith(_ADAPTERS):
             return call  # an adapter checks its own steps
@@ -97,7 +104,8 @@ class Identities:
         if call.kind is Kind.EFFECT:
             if call.function is asyncio.to_thread and call.args and callable(call.args[0]):
                 function, *args = call.args
-                returns = require_schema(return_type(function, call.identity), call.identity)
+                returns = return_type(function, call.identity, args, call.kwargs, self._is_spared)
+                returns = require_schema(returns, call.identity)
                 call = call._replace(function=function, args=args, returns=returns, in_thread=True)
             return call._replace(data=self._data(call, "", {FUNCTION: name_of(call.function)}))
         if call.duration_ms is not None:
@@ -128,16 +136,22 @@ class Identities:
             data = reader.read(values := {**more, **values} if more else values)
             if self.application.has_respelled and self.past is not None:
                 data = as_recorded(data, values, self.application, self._lookup(call, inside))
+            if reader.has_annotation:
+                is_recorded = self._lookup(call, inside)
+                data = with_parameters(data, values, self.application, is_recorded, self._is_spared)
         except OpaqueError as error:
             raise PermanentError(f"a {error} is not plain data") from None
         except UnusableError as error:
-            self._reject(f"the data of {call} includes {error}")
+            place = Places(call, self.application).of_error(error)
+            where = place.path and f". It is in {place.path}"
+            self._reject(f"the data of {call} includes {error}{where}{place.remedy}")
         return data
 
     def _lookup(self, call: Call, inside: str) -> Callable[[str], bool]:
         """Return a test of whether the journal has such a call with a digest of its data. An effect
         with a new key is compared with all effects, since one may have an unknown outcome."""
-        assert self.past is not None
+        if self.past is None:
+            return lambda digest: False
         if call.kind is Kind.EFFECT:
             own = self.past.effects.get(call.identity)
             effects = [own] if own else self.past.effects.values()
@@ -173,7 +187,10 @@ class Identities:
         if not any(text in one for one in self._history.generated.values()):
             raise UnusableError(
                 f"{type(model).__name__}.{name}, whose default_factory would give a replay another"
-                " value. Set the field from ctx.uuid() or ctx.now(), or create the object in a step"
+                " value. Set the field from ctx.uuid() or ctx.now(), or create the object in a"
+                " step",
+                model,
+                name,
             )
 
 

@@ -28,8 +28,8 @@ _IF_RETRY: Final = (
     " that depends on it, retry the step with ctx.retrying instead"
 )
 _IF_CLIENT: Final = (
-    "If that attribute does not belong to the run, make it a SecretStr, or call the object from a"
-    " module-level function"
+    "If that attribute does not belong to the run, make it a SecretStr, or mark the object's class"
+    " with @agentnode.service"
 )
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": []}
 

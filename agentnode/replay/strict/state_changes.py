@@ -18,6 +18,7 @@ from zoneinfo import ZoneInfo
 from pydantic import BaseModel, SecretStr
 from pydantic.fields import FieldInfo
 
+from agentnode.base.service_classes import is_service
 from agentnode.interpreter.references import held_elsewhere
 from agentnode.replay.journal import inert
 from agentnode.replay.journal.exception_data import as_data, loaded, name_of, restore
@@ -71,6 +72,8 @@ class Snapshot:
         return {k: one for k, one in held.items() if is_secret("SECRET", one)} | secret_variables()
 
     def _is_holder(self, value: object) -> bool:
+        if is_service(type(value)):
+            return False
         if isinstance(value, (*_CONTAINERS, SimpleNamespace)):
             return True
         if (is_library := Reader(self._application).is_library)(type(value)):

@@ -219,3 +219,24 @@ async def test_unknown_blocks_go_back_to_the_api_unchanged():
 def test_a_name_selects_only_a_loaded_response_model_of_the_annotation(name, error):
     with pytest.raises(ValueError, match=error):
         ValueType(ChatCompletion).read(json.dumps({"$response_class": name}).encode())
+
+
+@pytest.mark.parametrize(
+    ("api", "option", "parsed"),
+    [
+        (chat, "response_format", lambda one: one.choices[0].message.parsed),
+        (messages, "output_format", lambda one: one.parsed_output),
+    ],
+)
+async def test_a_generic_parse_can_be_the_step(cluster, api, option, parsed):
+    agent, seen = Agent(strict=True), []
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> None:
+        resource, options = api()
+        seen.append(parsed(await ctx.step(resource.parse, **options, **{option: Answer})))
+        await ctx.sleep(60_000)
+
+    cluster.work(agent)
+    await (await work.submit()).result()
+    assert seen == [Answer.model_validate_json(TEXT)] * 2

@@ -3,6 +3,7 @@
 import asyncio
 import sys
 import threading
+import uuid
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
@@ -17,6 +18,7 @@ from pydantic import BaseModel, Field, SecretStr, create_model
 from pydantic_ai.ui import StateDeps
 from structlog.testing import capture_logs
 
+from agentnode import service
 from coord.client import TaskFailedError
 from tests.support.tool_agents import pydantic, result_of, start
 
@@ -122,3 +124,22 @@ async def test_a_deploy_changes_a_class(cluster, monkeypatch, is_model, names, p
         await cluster.client.tasks.resolve(handle.task_id, keep=True)
     await handle.result(timeout_ms=600_000)
     assert repr(seen[-1]) == repr(Booking(seat="4A") if "seat" in names else Booking())
+
+
+@service
+@dataclass
+class Api:
+    tokens: list = field(default_factory=lambda: [uuid.uuid4().hex])
+
+
+SHARED_API = Api()
+
+
+@pytest.mark.parametrize("api", [Api, lambda: SHARED_API], ids=["own", "global"])
+async def test_a_tool_may_change_a_service_in_its_state(cluster, api):
+    def change(state):
+        state["api"].tokens.append(uuid.uuid4().hex)
+        state["seat"] = "4A"
+
+    program = program_of(lambda: {"api": api()}, change, lambda one: one["seat"])
+    assert await result_of(cluster, program) == repr("4A")

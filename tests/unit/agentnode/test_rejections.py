@@ -62,6 +62,15 @@ class Cart:
         self.log.level = 10
         self.jobs = queue.Queue()
 
+@service
+class Shop(Cart):
+    async def buy(self):
+        self.count += 1
+        self.items.append(1)
+
+async def restock(shop: Shop):
+    shop.items.append(1)
+
 @agent.task(retry=Retry(1))
 async def work(ctx: Context, flag: bool = True) -> None:
 """
@@ -94,6 +103,9 @@ ACCEPTED = [
     "async def f(): ctx.save_checkpoint(1)\nawait ctx.step(f)",
     "await ctx.step(remember, 1)\nawait ctx.step(copied, [])\nawait ctx.step(configure, log)",
     "await ctx.step(Cart().connect)",
+    "shop = Shop()\nawait ctx.step(shop.buy)\nawait ctx.step(shop.add)",
+    "await ctx.step(restock, Shop())",
+    "log.info('attempt %d', ctx.attempt)\nif ctx.attempt > 1: log.info('again')",
     "async def f():\n got = []\n got.append(1)\nawait ctx.step(f)\nawait collect([])",
     "await child.options(idempotency_key='k').submit()\nawait flow.start(id='a')",
     "async def f(): await child.submit()\nawait ctx.step(f)\nawait ctx.start(child)",
@@ -163,3 +175,11 @@ async def tidy() -> None: ...
     assert subscription.startswith(f"{file}:")
     assert subscription.endswith("Pass subscription='bill@shop' to @agent.subscribe")
     assert schedule.endswith("Pass name='sweep' to @agent.schedule")
+
+
+@pytest.mark.slow
+async def test_a_changed_attribute_is_reported_with_its_remedy(cluster, tmp_path):
+    await cluster.client.tasks.submit("default", type="child")
+    module, _ = load(tmp_path, "await ctx.step(Cart().add)", strict=True)
+    (text,) = (await checked(cluster.client, module["agent"])).errors
+    assert "The change is to self.count. If Cart is a client or a service" in text

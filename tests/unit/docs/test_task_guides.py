@@ -166,6 +166,7 @@ async def test_a_rotated_key_parks_no_run(cluster, monkeypatch):
     monkeypatch.setenv("TRANSLATOR_KEY", "new")
     await handle.signal("go")
     assert await handle.result() == "fr: hello"
+    assert await (await guide.convert.submit(100, "USD")).result() == 110
 
 
 @pytest.mark.slow

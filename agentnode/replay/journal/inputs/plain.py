@@ -20,6 +20,7 @@ from uuid import UUID
 import pydantic
 import pydantic_core
 
+from agentnode.base.service_classes import is_service
 from coord.client.runs.inputs import MAX_PLAIN_BYTES
 from coord.client.serializer.plain import DICTS, SECRETS
 
@@ -64,7 +65,7 @@ class _Copier:
         self._path: set[int] = set()
 
     def copy(self, value: Any) -> Any:
-        kind = type(value)
+        kind: type = type(value)
         self._left -= max(_ITEM_BYTES, len(value)) if kind is str else _ITEM_BYTES
         if self._left < 0:
             raise TooLargeError
@@ -76,7 +77,7 @@ class _Copier:
             return value
         if kind is float:
             return value if math.isfinite(value) else str(value)
-        if id(value) in self._path or len(self._path) >= _MAX_DEPTH:
+        if id(value) in self._path or len(self._path) >= _MAX_DEPTH or is_service(kind):
             return _placeholder(value)
         self._path.add(id(value))
         found: Any

@@ -22,6 +22,7 @@ from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.outcomes import exact_round_trip, lost_fields
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.attributes import Place, Places
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
 
@@ -98,19 +99,27 @@ class StrictChecks(Checks):
         is_alone = self._run.branches.is_sequential and not self._visits[slot].was_held
         return Watch(call, self._application, self._changed, self._run.warn_once, is_alone=is_alone)
 
-    def _changed(self, call: Call, slot: Slot, what: str | list[int]) -> Sequence[JournalWrite]:
+    def _changed(
+        self, call: Call, slot: Slot, what: str | list[int], place: Place
+    ) -> Sequence[JournalWrite]:
         """An effect has happened, so its outcome is recorded together with the mistake."""
         if isinstance(what, list):  # this is a mistake only if a replay uses the chat again
             self._run.warn_once(_CHAT, reason := _CHAT.format(call))
             return [Aside.CHATS.item(slot, json.dumps([what, None, reason]).encode())]
         wrapper = "an effect" if call.kind is Kind.EFFECT else "a step"
+        where = place.path and f" ({place.path})"
         text = (
-            f"{call} changed {what}. A replay does not run it, so the change would be lost. Return"
-            " the new value and apply it in the handler. If a library makes the change, call it"
-            f" from {wrapper} of your own that gives it a copy.deepcopy of the value. Keep state"
-            " that does not belong to the run, or that other runs change, in a global variable, and"
-            " reach it from a module-level function instead of passing or binding it"
+            f"{call} changed {what}{where}. A replay does not run it, so the change would be lost."
+            f" Return the new value and apply it in the handler{place.remedy}. If a library makes"
+            f" the change, call it from {wrapper} of your own that gives it a copy.deepcopy of the"
+            " value"
         )
+        if place.owner is None:
+            text += (
+                ". Keep state that does not belong to the run, or that other runs change, in a"
+                " global variable, and reach it from a module-level function instead of passing or"
+                " binding it"
+            )
         if self._run.branches.has_other_threads:
             text += ". If another thread has changed it meanwhile, give the call a copy"
         if call.kind is not Kind.EFFECT:
@@ -123,11 +132,12 @@ class StrictChecks(Checks):
 
     def reject_unstable(self, visit: Visit) -> NoReturn:
         what = described(visit.call, visit.unstable or "")
+        remedy = Places(visit.call, self._application).of_value(visit.unstable or "").remedy
         self.reject(
             f"{visit.call} depends on {what}, which other branches change while its own waits for"
             " a semaphore, a lock, a thread or asyncio.sleep. A retry could start it at another"
             " moment, with other data. Give each step only the values that it needs, and collect"
-            f" the results in an object that no step gets, or from gather{RUN_AGAIN}",
+            f" the results in an object that no step gets, or from gather{remedy}{RUN_AGAIN}",
             visit.origin.site,
         )
 

@@ -80,7 +80,9 @@ class StrictRules(Rules):
         self.failures = StrictFailures(run, branches, self.parking, answers, self._visits)
         self.checks = StrictChecks(run, self.application, self._visits)
         self._threads = ThreadChecks(run, self.application, self.parking, self.checks)
-        self._identities = Identities(self.application, history, self.checks.reject)
+        self._identities = Identities(
+            self.application, history, self.checks.reject, run.held.claim.is_spared
+        )
         self._counts = Counts(history)
         self._sharing = Sharing(branches)
         self._repeating: dict[object, int] = {}  # by branch: see `Call.repeats`
