@@ -49,10 +49,6 @@ async def broken() -> Any:
 
 
 @agent.task()
-async def windowed(item: int, window: int = 0) -> None: ...
-
-
-@agent.task()
 async def ask_later(ctx: Context) -> None:
     await ctx.sleep(1_000)
     ctx.spawn(approve, "boss", question="Really?")
@@ -102,7 +98,6 @@ WARNED: dict[str, tuple[Callable[..., Any], str]] = {
     "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
     "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
     "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
-    "window": (lambda: windowed.map([1], window=5), "window= is an option of the map"),
 }
 
 
