@@ -66,6 +66,7 @@ def _combined(notes: list[str]) -> list[str]:
     for one in parts[1:]:
         whole |= {name: whole.get(name, {}) | one.get(name, {}) for name in ("kept", "names")}
         whole |= {name: whole.get(name, []) + one.get(name, []) for name in ("skipped", "pairs")}
+    whole["by_values"] = True
     return [json.dumps(whole)]
 
 

@@ -126,6 +126,8 @@ class ReleaseRunner:
         if self._current.handler_of(held) is None:
             outcome: Outcome = Unhandled(f"no handler has the name or alias {claim.type!r}", "-")
         else:
+            if self._pins and claim.handover is not None and not claim.release:
+                held.claim = claim._replace(is_bound=True)  # a reason for parking says so
             outcome = await self._current.run(held, services)
         if not (isinstance(outcome, Unhandled) and outcome.rejected_by):
             return outcome

@@ -1,6 +1,7 @@
 """Drives the judge of strict replay with the commands of a scenario file.
 
 A call is written NAME or NAME:DATA, followed by options such as `branch=1` or `is_decision`.
+DATA such as `brief+ada` stands for several values, and gets a real digest.
 
     journal CALL, CALL...   the records, by position; `open` marks one without an outcome
     note KIND ARGUMENTS     before the journal: `rerun FROM TO`, `keep CALL [RECORD]`,
@@ -13,12 +14,18 @@ A call is written NAME or NAME:DATA, followed by options such as `branch=1` or `
     return                  the handler returns
 """
 
+from agentnode.replay.strict.data import _digest_of
 from agentnode.replay.strict.judge import Call, Judge, Notes, Record
+
+
+def _values(text):
+    return [one.encode() for one in text.split()[0].partition(":")[2].split("+") if one]
 
 
 def _fields(text):
     label, *options = text.split()
     name, _, data = label.partition(":")
+    data = _digest_of(_values(text)) if "+" in data else data
     fields = {"id": label, "name": f"step {name.replace('_', ' ')}", "data": data}
     for key, _, value in (one.partition("=") for one in options):
         is_number = key in ("repeats", "made_before")
@@ -61,7 +68,7 @@ class JudgeScenario:
     def _make(self, text):
         fields = _fields(text)
         del fields["has_outcome"]
-        call = self._calls[fields["id"]] = Call(**fields)
+        call = self._calls[fields["id"]] = Call(**fields, values=_values(text))
         self._judge.make(call)
         if self._judge.may_proceed(call):
             return [_proceeds(call)]

@@ -276,7 +276,7 @@ class Gate:
             or (is_settled and self._stays_stuck(judge, record, waiting))
         ):
             if not self._pair_in_order(judge, record, waiting):
-                self._resolve(judge, judge.difference(record))
+                self._resolve(judge, record, waiting)
         elif activity and idle_s >= _PATIENCE_S[activity] * 2 ** self.past.stalls[record.id]:
             self._parking.stalls(record)
 
@@ -337,10 +337,12 @@ class Gate:
         self._release()
         return self._progress != progress
 
-    def _resolve(self, judge: Judge, difference: Difference) -> None:
-        record, visit, keep = difference
-        if isinstance(visit, Visit) and keep is Keep.PAIR and self._is_legacy(visit, record):
-            judge.keep(visit, record)
+    def _resolve(self, judge: Judge, record: Record, waiting: list[Visit]) -> None:
+        _, visit, keep = difference = judge.difference(record)
+        new = waiting if self.iterables and keep in (Keep.PAIR, Keep.AMBIGUOUS) else ()
+        same = [one for one in new if one.record is None and self._is_legacy(one, record)]
+        if len(same) == 1:
+            judge.keep(visit := same[0], record)
         elif not (isinstance(visit, Visit) and judge.follow(difference)):
             self._parking.differs(difference)
             return

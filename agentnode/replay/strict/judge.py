@@ -15,10 +15,16 @@ if other code has acted since the failure, because it may have done so for that 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+# A digest ends with a few bits for each of the call's first values: see `strict.data`.
+_PART_BITS: Final = 24
+_NAMED_PARTS: Final = 12
+_DIGITS: Final = "0123456789abcdef"
+_SURE_BITS: Final = 12  # with fewer, different values look equal too often
 
 
 class Standing(Enum):
@@ -52,6 +58,7 @@ class Record(Identity):
     is_action: bool = False  # an effect, a command such as a send, or a child
     is_follow_up: bool = False  # it only reads how a child has ended
     is_answer: bool = False  # the handler made it in response to a failure
+    began_at: int = 0  # how many calls had ended when its branch began
     is_late: bool = False  # a branch made it after the result, which therefore cannot wait for it
     made_before: int = 0  # it had begun when the first outcome from this position on was observed
     standing: Standing = Standing.REQUIRED
@@ -64,6 +71,7 @@ class Call(Identity):
 
     repeats: int = 0  # the position of the failure that this call or its branch repeats
     record: Record | None = None
+    values: Sequence[bytes] = ()  # an encoding of each value in its data
 
     @property
     def is_replayed(self) -> bool:
@@ -85,6 +93,8 @@ class Notes:
     skipped: set[str] = field(default_factory=set)
     # By name, further calls to treat like a kept one: the records' name, and a position after them.
     kept_names: dict[str, tuple[str, int]] = field(default_factory=dict)
+    # Those names whose decision was recorded as one to pair concurrent calls by their branches.
+    kept_in_order: set[str] = field(default_factory=set)
     deferred: dict[str, int] = field(default_factory=dict)  # with the position of the note
     unordered_until: int = 0  # outcomes before this position may be observed in any order
 
@@ -96,6 +106,7 @@ class Keep(Enum):
     INSERT = auto()  # let the call run before the record
     SKIP = auto()  # continue without the record
     NOTHING = auto()
+    AMBIGUOUS = auto()  # nothing either, because the record may belong to another call
 
 
 class Difference(NamedTuple):
@@ -278,19 +289,20 @@ class Judge:
         if record.call is not None:
             return Difference(record, record.call, Keep.NOTHING)
         new = [one for one in self._waiting if one.record is None]
-        rivals = [one for one in new if one.name == record.name] or [
-            one
-            for one in new
-            if one.data and one.data == record.data and _kind(one) == _kind(record)
-        ]
-        if len(rivals) > 1:
-            rivals = [one for one in rivals if one.branch == record.branch] or rivals
+        rivals = [one for one in new if one.name == record.name]
+        rivals = rivals or [one for one in new if _fits(record, one)]
         is_approval = record.is_decision and not record.name.startswith("step child ")
         if rivals:
-            can_pair = len(rivals) == 1 and (record.has_outcome or rivals[0].name == record.name)
-            keep = Keep.PAIR if can_pair and not is_approval else Keep.NOTHING
-            return Difference(record, rivals[0], keep)
-        calls = [one for one in self._waiting if one.branch == record.branch] or [*self._waiting]
+            return self._paired(record, rivals, is_approval=is_approval)
+        # A call that may be waiting for a record of its own branch is not inserted before this one.
+        heads = {(one.name, one.function) for one in self._next_of_branches()}
+        others = [
+            one for one in self._waiting if one.record or (one.name, one.function) not in heads
+        ]
+        if self._waiting and not others:
+            keep = Keep.NOTHING if record.is_decision else Keep.SKIP
+            return Difference(record, next(iter(self._waiting)), keep)
+        calls = [one for one in others if one.branch == record.branch] or others
         call = next((one for one in calls if one.record is None), calls[0] if calls else None)
         if call is not None and call.record is None:
             # Nothing shows whether the handler would still reach a decision after the new call.
@@ -299,6 +311,36 @@ class Judge:
             keep = Keep.NOTHING if is_guarded or (ahead and _kind(call) != "step") else Keep.INSERT
             return Difference(record, call, keep)
         return Difference(record, call, Keep.NOTHING if record.is_decision else Keep.SKIP)
+
+    def _paired(self, record: Record, calls: list[Call], *, is_approval: bool) -> Difference:
+        """Return the difference between a record and the new calls that have its name or data."""
+        kinds = {one.name: one for one in calls}.values()  # renamed calls all have the same data
+        heads = self._next_of_branches()
+        peers = [one for one in heads if any(_fits(one, call) for call in kinds)]
+        own = [one for one in calls if one.function == record.function]
+        if own and {one.function for one in peers}.issuperset(one.function for one in calls):
+            calls, peers = own, [one for one in peers if one.function == record.function]
+        if all(one.branch for one in calls):  # the handler's own record is none of theirs
+            peers = [one for one in peers if one.branch]
+        peers = [one for one in peers if one is not record and one.began_at <= record.began_at]
+        if len(calls) == 1 and not peers:
+            later = (one for one in self.unreached() if one.name == calls[0].name)
+            found = None if _fits_better(calls[0], record, later) else calls[0]
+        else:
+            trusts_order = calls[0].name in self._notes.kept_in_order
+            found = _partner(record, peers, calls, trusts_order=trusts_order)
+        call = found or max(calls, key=lambda one: len(_unchanged(one, record)))
+        if is_approval or not (record.has_outcome or call.name == record.name):
+            return Difference(record, call, Keep.NOTHING)
+        return Difference(record, call, Keep.PAIR if found else Keep.AMBIGUOUS)
+
+    def _next_of_branches(self) -> list[Record]:
+        """Return the unreached records that come next in their branches. Threads have no numbers,
+        so any of their records may."""
+        first: dict[object, Record] = {}
+        for one in (*self._queue, *self._open):
+            first.setdefault(one.branch if _number_of(one) is not None else one, one)
+        return [one for one in first.values() if one.call is None]
 
     def follow(self, difference: Difference) -> bool:
         """Resolve a difference as an operator has resolved an earlier one between calls of the same
@@ -325,6 +367,90 @@ class Judge:
         self._notes.kept[call.id] = "" if record is None else record.id
         if record is not None:
             self._take(call, record)
+
+
+def _partner(
+    record: Record, peers: list[Record], calls: list[Call], *, trusts_order: bool
+) -> Call | None:
+    """Return the call that a record of a fan-out belongs to, or None if that would be a guess.
+    `peers` are the records of the other branches that the calls may belong to instead.
+
+    The unchanged values decide. The order of the branches only confirms them where a digest has too
+    few bits, because a deploy may change that order."""
+    in_order = _in_order(record, peers, calls)
+    scores = {one: len(_unchanged(one, record)) for one in calls}
+    best = max(scores.values())
+    fitting = [one for one in calls if scores[one] == best]
+    call = in_order if in_order is not None and in_order in fitting else fitting[0]
+    rivals = [one for one in fitting if _what(one) != _what(call)]
+    others = [one for one in peers if _what(one) != _what(record)]
+    if not others and all(_what(one) == _what(call) for one in calls):
+        return call  # equal calls are interchangeable
+    if _fits_better(call, record, others):
+        return None
+    if trusts_order and (call is in_order or len(calls) == 1):
+        return call
+    unchanged = _unchanged(call, record)
+    if not unchanged or call.name != record.name:
+        return None
+    tied = [one for one in others if len(_unchanged(call, one)) >= best]
+    if call is not in_order:
+        is_sure = _bits_of(call) >= _SURE_BITS and best < len(call.values)
+        return call if is_sure and not (rivals or tied) else None
+    # In a large fan-out, some bits are equal by chance. The values of calls show whether they are.
+    if any(_values_at(one, unchanged) == _values_at(call, unchanged) for one in rivals):
+        return None
+    has_all_calls = len({*map(_what, calls)}) > len({*map(_what, others)})
+    return call if has_all_calls or len(tied) < len(others) else None
+
+
+def _in_order(record: Record, peers: list[Record], calls: list[Call]) -> Call | None:
+    """Return the call whose branch has the same rank among the calls as the record's among its
+    peers. The numbers themselves shift with every task that starts earlier."""
+    if any(_number_of(one) is None for one in (record, *peers, *calls)):
+        return None
+    rank = sum(int(one.branch or 0) < int(record.branch or 0) for one in peers)
+    return sorted(calls, key=lambda one: int(one.branch or 0))[rank] if rank < len(calls) else None
+
+
+def _fits_better(call: Call, record: Record, others: Iterable[Record]) -> bool:
+    """Return whether a call shares more values with another record than with this one. A record
+    that seems to share all does so by chance, since it is not the call's own."""
+    if call.data == record.data:
+        return False
+    own = len(_unchanged(call, record))
+    return any(own < len(_unchanged(call, one)) < len(call.values) for one in others)
+
+
+def _unchanged(call: Call, record: Record) -> list[int]:
+    """Return the indexes of the values of a call that have the same bits in a record's digest."""
+    if not (call.values and call.data and record.data) or (call.data + record.data).strip(_DIGITS):
+        return []
+    changed, bits = int(call.data, 16) ^ int(record.data, 16), _bits_of(call)
+    indexes = range(min(len(call.values), _NAMED_PARTS))
+    return [at for at in indexes if not changed >> at * bits & (1 << bits) - 1]
+
+
+def _bits_of(call: Call) -> int:
+    return _PART_BITS // min(len(call.values), _NAMED_PARTS)
+
+
+def _values_at(call: Call, indexes: list[int]) -> list[bytes]:
+    return [value for at, value in enumerate(call.values) if at in indexes]
+
+
+def _fits(record: Record, call: Call) -> bool:
+    has_data = bool(call.data) and call.data == record.data and _kind(call) == _kind(record)
+    return has_data or call.name == record.name
+
+
+def _what(one: Identity) -> tuple[str, str]:
+    return one.name, one.data
+
+
+def _number_of(one: Identity) -> int | None:
+    """Return the number of a branch, which is 0 for the handler's own and None for a thread."""
+    return int(one.branch or 0) if one.branch.isdigit() or not one.branch else None
 
 
 def _deferred(record: Record) -> Standing:

@@ -10,9 +10,9 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import APPROVAL, CHILD, Kind
 from agentnode.replay.strict.changes import described
 from agentnode.replay.strict.data import ATTRIBUTE, Data
-from agentnode.replay.strict.differing import differing_part
+from agentnode.replay.strict.differing import differing_content, differing_part, fresh_time
 from agentnode.replay.strict.gate import Visit
-from agentnode.replay.strict.judge import Difference, Keep
+from agentnode.replay.strict.judge import Difference, Identity, Keep
 from agentnode.replay.strict.records import Past, Stored, is_follow_up
 from coord.client.tasks.recovery.rewinding import note_from
 from coord.common.causes import ReturnCause
@@ -31,6 +31,14 @@ _IF_CLIENT: Final = (
     "If that attribute does not belong to the run, make it a SecretStr, or call the object from a"
     " module-level function"
 )
+_IF_PINNED: Final = (
+    "The run is pinned to its release, so a deploy does not change its code. Restore any library or"
+    " setting that has changed, or give it other code with `coord task retry --latest`"
+)
+_IF_CLOCK: Final = "A rollback helps only if a deploy has changed that argument"
+_AMBIGUOUS: Final = (
+    "--keep does not guess which call gets which outcome, and no unchanged argument shows that"
+)
 _NO_RERUN: Final[dict[str, Any]] = {"drop": [], "signals": [], "passes": []}
 
 
@@ -48,23 +56,21 @@ class Change(NamedTuple):
 
 def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
     """Describe a replay that cannot continue."""
-    record, visit, _ = difference
+    record, visit, keep = difference
     assert isinstance(record, Stored)
-    differs_from = 0
+    differs_from, is_clock = 0, False
     if not isinstance(visit, Visit):
         what = f"the handler ends, but {record} was skipped"
     elif visit.record is record:
         what = f"the handler cancelled {record}, but now waits for it"
     elif visit.call.named and is_follow_up(visit.call.identity):
         what = f"the handler continues with its other children, but {record} was skipped"
-    elif visit.record is not None:
+    elif visit.record is not None or keep is Keep.SKIP:
         other = " with other data" if visit.name == record.name else ""
         what = f"{visit}{other} comes next, but {record} was skipped"
     elif visit.name == record.name:
-        what = f"{visit} has {_other_data(visit, record)} than in {_entry(record)}"
         differs_from = record.number
-        if part := differing_part(run, visit.call, record.number):
-            what += f". {part}"
+        what, is_clock = _what_differs(run, visit, record)
     else:
         what = f"{visit} is new, and comes in place of {record}"
     site = (
@@ -79,10 +85,29 @@ def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
         about_keep,
         _IF_CLIENT if differs_from and _is_of_attribute(visit, record) else "",
     ]
+    claim = run.held.claim
     if cause is not ReturnCause.REPEATABLE_EFFECT:  # a rollback would restore what has failed
-        sentences += [ROLL_BACK, _IF_RETRY if is_retry else _IF_UNCHANGED]
+        is_pinned = claim.is_bound and not claim.release
+        sentences.append(_IF_PINNED if is_pinned else _IF_CLOCK if is_clock else ROLL_BACK)
+        sentences.append("" if is_clock else _IF_RETRY if is_retry else _IF_UNCHANGED)
     reason = ". ".join(filter(None, sentences))
     return Change(reason, record, difference, cause=cause, differs_from=differs_from)
+
+
+def _what_differs(run: Run, visit: Visit, record: Stored) -> tuple[str, bool]:
+    """Say how a call differs from the record of its name, and whether it has read the clock."""
+    call, part = visit.call, ""
+    if _is_approval(visit):
+        other = differing_content(run, call, record.number)
+    else:
+        other, part = _other_data(visit, record), differing_part(run, call, record.number)
+    clock = fresh_time(run, call, record.data)
+    said = f"{visit} has {other} than in {_entry(record)}", part, clock
+    return ". ".join(filter(None, said)), bool(clock)
+
+
+def _is_approval(one: Identity) -> bool:
+    return one.name.partition(" ")[2].startswith(APPROVAL)
 
 
 def _about_keep(difference: Difference) -> tuple[ReturnCause, str]:
@@ -92,16 +117,20 @@ def _about_keep(difference: Difference) -> tuple[ReturnCause, str]:
         return ReturnCause.REPEATABLE_EFFECT, REPEATABLE
     if keep is Keep.INSERT:
         return ReturnCause.NEW_CALL, "--keep lets the new call run"
+    if keep is Keep.AMBIGUOUS:
+        return ReturnCause.UNMATCHED_RECORD, _AMBIGUOUS
     if keep is not Keep.NOTHING:
         return ReturnCause.CHANGED_CODE, "--keep continues without it" if keep is Keep.SKIP else ""
     if record.is_decision:
         said = f"{SKIPPED_DECISION}, and --rerun would discard it, even a rejection"
+        if visit is not None and visit.record is None and visit.name == record.name:
+            said += ", and ask again" * _is_approval(record)
         return ReturnCause.SKIPPED_DECISION, said
     said = "--keep does not help"
     if not record.has_outcome:
         said = f"Its outcome is unknown: check whether it has happened. {said}"
     elif visit is not None and visit.record is None:
-        said = "--keep does not guess among several calls, or let one pass a decision"
+        said = "--keep does not let a new call pass a decision"
     return ReturnCause.UNMATCHED_RECORD, said
 
 
@@ -118,8 +147,6 @@ def _entry(record: Stored) -> str:
 
 def _other_data(visit: Visit, record: Stored) -> str:
     data, name = visit.call.data, visit.name.partition(" ")[2]
-    if name.startswith(APPROVAL):
-        return "other content or roles"
     if visit.data == record.data:
         return "another count of equal calls"
     is_own = visit.call.internal or bool(visit.call.target) or name.startswith("board.")
@@ -152,7 +179,7 @@ def note_of(change: Change, past: Past, run: Run) -> dict[str, Any]:
     elif keep is Keep.PAIR and visit is not None:
         records = (one for scope in past.records.values() for one in scope)
         later = [one for one in records if one.name == first.name and one.position > first.position]
-        note |= {"kept": {visit.id: first.id}, "names": {visit.name: first.name}}
+        note |= {"kept": {visit.id: first.id}, "names": {visit.name: first.name}, "by_values": True}
         note["pairs"] = [{"call": str(visit), "recorded": first.number}] if first.number else []
         note["later"] = sorted(one.number for one in later if one.number)
     return note

@@ -210,10 +210,13 @@ class Past:
             if note.get("source") == source:  # the decision says nothing about later edits
                 names = note.get("names", {}).items()
                 notes.kept_names.update({new: (old, decision.number) for new, old in names})
+                if not note.get("by_values"):
+                    notes.kept_in_order.update(new for new, _ in names)
         elif note.get("drop") != [] or "from" in note:
             starts = [*note.get("drop", ()), *note["passes"], *note.get("from", ())]
             notes.reruns.append(range(min(starts, default=decision.number), decision.number))
             notes.kept_names.clear()
+            notes.kept_in_order.clear()
             passed = set(note["passes"])
             self.rerun_effects.update(
                 key
@@ -264,6 +267,7 @@ class Past:
             data=data,
             branch=address.hints.branch if address.hints.function else "unknown",
             function="".join(address.hints.site.partition("-")[1:]),
+            began_at=_began_at(address.hints),
             position=position or self._end,
             is_action=address.kind is not Kind.WAIT and _is_action(address, name, entry),
             has_outcome=entry is not None,
@@ -297,6 +301,11 @@ class Past:
 
 def _plain_slot(kind: Kind, key: str, hints: Hints) -> Slot:
     return Slot(Address(kind, True, shortened(key), (1,), hints), key)
+
+
+def _began_at(hints: Hints) -> int:
+    count = hints.site.partition("-")[0]
+    return int(count) if count.isdigit() else 0
 
 
 def _is_action(address: Address, name: str, entry: JournalEntry | None) -> bool:

@@ -215,6 +215,7 @@ class StrictRules(Rules):
         visit.id, visit.name = id_of(slot.address, slot.address.counts[-1]), f"{call.kind} {name}"
         visit.branch, visit.function = visit.caller.hint, visit.caller.function
         visit.data = data if call.data is not None and call.data.values else ""
+        visit.values = call.data.texts if visit.data else ()
         if slot in past.repeats:
             self._repeating.setdefault(visit.caller, past.repeats[slot])
             self.parking.is_retry = True

@@ -296,6 +296,18 @@ async def test_a_resolved_run_stays_on_its_release(site):
     assert await site.outcome(task) == ["a", "a"]
 
 
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_a_pinned_run_is_not_told_to_roll_back_its_code(site, is_replaced):
+    await site.deploy(shop("a"))
+    task = await site.start()
+    settings["tone"] = "!"
+    if is_replaced:
+        await site.deploy(shop("b"))
+    reason = await site.go(task)
+    assert "`coord task retry --latest`" in reason
+    assert "ctx.patched" not in reason
+
+
 async def test_a_rejected_payload_pins_nothing(site):
     await site.deploy(shop("a"))
     agent = Agent(strict=True)
