@@ -268,6 +268,7 @@ export class Execution implements Owner {
         return;
       }
       const marks: Marks = role === "internal" ? { id, role } : this.#marksOf(id, role, args);
+      if (this.history.stepsAnswer) marks.answers = true;
       const call: Call = {
         request,
         marks,
@@ -618,7 +619,8 @@ export class Execution implements Owner {
   /**
    * Returns the calls that the next attempt makes again: the failures that caused the error or after
    * which no step has succeeded, and the calls since then, which may depend on them. A failure stays
-   * if the handler has acted on it, as by a refund. A block that has released its lock is repeated
+   * if the handler may have answered it, as by a refund. Promises do not show which branch knows of a
+   * failure, so a later call of any branch counts. A block that has released its lock is repeated
    * only as a whole, and never for a failure inside it.
    */
   #callsToRepeat(error: unknown): string[] {
@@ -629,15 +631,17 @@ export class Execution implements Owner {
     }
     const hasFailed = (call: Call) => call.outcome !== undefined && "failure" in call.outcome;
     const lastTurnOf = (test: (call: Call) => boolean) => this.#calls.findLast(test)?.calledIn ?? 0;
-    const committed = lastTurnOf(
-      (call) => isCommitment(call.marks) && (call.marks.role !== "step" || !hasFailed(call)),
+    const answered = lastTurnOf((call) =>
+      call.marks.role === "step"
+        ? this.history.stepsAnswer || (isCommitment(call.marks) && !hasFailed(call))
+        : isCommitment(call.marks),
     );
     const succeeded = lastTurnOf(
       (call) => call.marks.role === "step" && call.outcome !== undefined && !hasFailed(call),
     );
     const released = (call: Call) => call.blocks.filter((block) => this.blocks.isReleased(block));
     const failed = this.#calls
-      .filter((call) => hasFailed(call) && call.deliveredIn > committed && !released(call).length)
+      .filter((call) => hasFailed(call) && call.deliveredIn > answered && !released(call).length)
       .filter((call) => call.deliveredIn > succeeded || causes.has(call.error));
     const first = Math.min(...failed.map((call) => call.deliveredIn));
     const later = this.#calls.filter((call) => call.calledIn >= first && call.marks.role !== "internal");

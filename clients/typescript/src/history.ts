@@ -29,6 +29,8 @@ export interface Marks {
   unordered?: true | undefined;
   /** It is a step that has read its idempotency key. */
   paid?: true | undefined;
+  /** See `History.stepsAnswer`. */
+  answers?: true | undefined;
 }
 
 export type Outcome = { value: Buffer } | { failure: Failure } | { timedOut: true };
@@ -105,6 +107,8 @@ function parsed(entry: Entry): unknown {
 export class History {
   /** The results of the children that a fork has inherited, by task ID. */
   readonly inherited = new Map<string, Buffer>();
+  /** Whether a step makes the failures before it final. In a run that 0.9.0 has begun, only a commitment does. */
+  readonly stepsAnswer: boolean;
   readonly #unreached = new Map<string, Recorded>();
   readonly #kept = new Set<string>();
   readonly #repeated = new Set<string>();
@@ -119,6 +123,8 @@ export class History {
 
   constructor(entries: Entry[]) {
     this.#entries = entries.filter((entry) => !entry.detail.startsWith('{"discarded":'));
+    const first = entries.find((entry) => entry.marks);
+    this.stepsAnswer = !first || (JSON.parse(first.marks) as Marks).answers === true;
     for (const entry of this.#entries) this.#learn(entry);
     this.#late = [...this.#unreached.values()].filter((record) => record.late);
   }

@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Worker, task } from "coord-sdk";
+import { currentScope } from "../dist/scope.js";
 
 export const client = new Client();
 export const logs = [];
@@ -56,6 +57,11 @@ export function parked(run) {
 /** Ends the first execution here, so that the second one replays everything before it. */
 export function crash(execution) {
   if (execution === 1) throw new Error("crash");
+}
+
+/** Lets the first execution follow the rule of 0.9.0 for failures, and write its entries as that release did. */
+export function beginWithFormerRule(execution) {
+  if (execution === 1) currentScope().owner.history.stepsAnswer = false;
 }
 
 export function aborted(signal) {

@@ -2,7 +2,19 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe, it, mock } from "node:test";
 import { DeadlockError, TimeoutError } from "coord-sdk";
-import { aborted, client, crash, logs, parked, result, script, scripted, start, until } from "./harness.mjs";
+import {
+  aborted,
+  beginWithFormerRule,
+  client,
+  crash,
+  logs,
+  parked,
+  result,
+  script,
+  scripted,
+  start,
+  until,
+} from "./harness.mjs";
 
 const ONE_ATTEMPT = { maxAttempts: 1 };
 const finish = (run) => run.result({ timeoutMs: 30_000 });
@@ -103,7 +115,8 @@ describe("ctx.lock", { concurrency: true }, () => {
 
   it("takes the lock again when a retry repeats the whole block", async () => {
     const name = randomUUID();
-    const value = await result(async (ctx) => {
+    const value = await result(async (ctx, n) => {
+      beginWithFormerRule(n); // otherwise the block makes the failure final
       const error = await ctx.step("first", () => (ctx.attempt < 3 ? fail() : null)).catch((error) => error);
       return ctx
         .lock(name, async () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, it, mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PermanentError, StepError, UnknownOutcomeError } from "coord-sdk";
-import { crash, logs, parked, result, script, scripted, start, until } from "./harness.mjs";
+import { beginWithFormerRule, crash, logs, parked, result, script, scripted, start, until } from "./harness.mjs";
 
 const fail = (error) => () => Promise.reject(error);
 const same = (value) => value;
@@ -110,30 +110,53 @@ describe("replay", { concurrency: true }, () => {
     assert.equal(handled.mock.callCount(), 1);
   });
 
-  it("does not replay the path of a failed attempt on the path of a successful one", async () => {
+  it("repeats a failed step in a run that 0.9.0 began, and the steps that followed it", async () => {
     const value = await result(async (ctx, n) => {
-      const error = await ctx.step("work", () => crash(n)).catch(same);
+      beginWithFormerRule(n);
+      await ctx.step("begin", () => null);
+      crash(n);
+      const error = await ctx.step("work", () => crash(n - 1)).catch(same);
       await ctx.sleep("pause", 1);
       const report = await ctx.step("report", () => `${error ? "failed" : "done"} in ${n}`);
       if (error) throw error;
-      crash(n - 1);
       return report;
     });
-    assert.equal(value, "done in 2");
+    assert.equal(value, "done in 3");
   });
 
-  it("does not retry a step whose failure was compensated", async () => {
+  for (const kind of ["once", "step"]) {
+    it(`does not retry a step whose failure was compensated with ctx.${kind}`, async () => {
+      const [ship, refund] = [mock.fn(fail(new Error("out of stock"))), mock.fn()];
+      const saga = async (ctx) => {
+        try {
+          await ctx.step("ship", ship);
+        } catch (error) {
+          await ctx[kind]("refund", refund);
+          throw error;
+        }
+      };
+      await assert.rejects(result(saga), /out of stock/);
+      assert.deepEqual([ship.mock.callCount(), refund.mock.callCount()], [1, 1]);
+    });
+  }
+
+  it("retries a failed compensation, but not the step of another branch that it answers", async () => {
     const ship = mock.fn(fail(new Error("out of stock")));
-    const saga = async (ctx) => {
-      try {
-        await ctx.step("ship", ship);
-      } catch (error) {
-        await ctx.once("refund", () => null);
-        throw error;
-      }
-    };
-    await assert.rejects(result(saga), /out of stock/);
-    assert.equal(ship.mock.callCount(), 1);
+    const value = await result(async (ctx, n) => {
+      await Promise.allSettled([ctx.step("ship", ship), ctx.step("pack", () => sleep(20))]);
+      return ctx.step("refund", () => (crash(n), n));
+    });
+    assert.deepEqual([value, ship.mock.callCount()], [2, 1]);
+  });
+
+  it("retries a step that fails a fan-out while other branches have steps left", async () => {
+    const value = await result((ctx, n) =>
+      Promise.all([
+        ctx.step("flaky", () => (crash(n), n)),
+        ctx.step("slow", () => sleep(20)).then(() => ctx.step("next", () => "next")),
+      ]),
+    );
+    assert.deepEqual(value, [2, "next"]);
   });
 
   it("never repeats an effect that threw", async () => {
