@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from agentnode.base.outcome import Done, Failed, Restarted, Unhandled
 from agentnode.base.ports import JournalEntry, JournalState
@@ -24,9 +24,8 @@ from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
 from coord.client.runs.tries import try_in
+from coord.common.journal_keys import DROP_HINT
 from coord.common.pointers import TOO_LARGE_TO_SHOW
-
-_DROP_HINT: Final = "drop;"
 
 
 class Difference(NamedTuple):
@@ -73,7 +72,7 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
 def _before_its_end(recording: Recording) -> Recording:
     """A failed attempt drops its exceptions, so that a retry runs those steps again. Keep them."""
     *earlier, last = recording.journal
-    return recording.with_journal(tuple(earlier)) if last.hint.startswith(_DROP_HINT) else recording
+    return recording.with_journal(tuple(earlier)) if last.hint.startswith(DROP_HINT) else recording
 
 
 def name_in(entry: JournalEntry) -> str:

@@ -19,6 +19,7 @@ from coord.client.runs.recordings import Recording
 from coord.client.tasks.parked import change_json, errors_json, preview_lines
 from coord.common.advice import command_line
 from coord.common.escapes import escape_line
+from coord.common.journal_keys import CANCELLED_HINT, FAILED_HINT, RESTART_HINT
 from coord.common.terminal.text import counted
 
 _SHOWN_CALLS: Final = 30
@@ -62,7 +63,7 @@ def _replay_lines(recording: Recording, found: Replayed) -> Iterator[str]:
     yield from f"Match: the code replays {counted(len(calls), 'call')} and {found.ending}".split(
         "\n"
     )
-    is_turn = any(one.hint == "restart;" for one in recording.journal[:1])
+    is_turn = any(one.hint == RESTART_HINT for one in recording.journal[:1])
     if is_turn and recording.state != "restarted":
         yield "This is only the latest turn. For the one before it, pass --turns-back 1."
     if found.passed_over:
@@ -72,10 +73,10 @@ def _replay_lines(recording: Recording, found: Replayed) -> Iterator[str]:
 
 def _outcome(entry: JournalEntry) -> str:
     text = entry.outcome[: 4 * _SHOWN_CHARS].decode(errors="replace").removeprefix("\0")
-    if entry.hint.startswith("failed;"):
+    if entry.hint.startswith(FAILED_HINT):
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
             text = f"raised {summary_of(json.loads(entry.outcome))}"
-    elif entry.hint.startswith("cancelled;"):
+    elif entry.hint.startswith(CANCELLED_HINT):
         text = "cancelled"
     elif entry.state is JournalState.TIMED_OUT:
         text = "timed out"

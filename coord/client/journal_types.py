@@ -1,9 +1,9 @@
 """Types for task journals."""
 
+# ruff: noqa: PLC0414 - workers import the keys from here
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
@@ -11,44 +11,24 @@ from typing import Any, Final, NamedTuple
 from coord.client import legacy_notes
 from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
-
-HINT_MARK: Final = "\x1f"
-"""Separates the key of an entry from the hint that a worker stores with it."""
-
-OUTPUT_KEY: Final = f"output{HINT_MARK}output;"
-"""Begins the stored keys of the entries with durable output: see `coord.v1.StoredOutput`."""
-
-OBSERVED_HINT: Final = "observed;"  # of a call that is recorded for readers, and never replayed
-OBSERVED_FAILURE_HINT: Final = f"{OBSERVED_HINT}failed;"  # its outcome is {"error": TEXT}
-ASIDE_KEY: Final = "about "
-"""Begins the key of an *aside*, in which a worker says more about a call. An aside has the
-`OBSERVED_HINT`, so a replay does not take it for a call, and it does not count
-toward the journal's limits."""
-
-UNOBSERVED_KEY: Final = f"signal not observed{HINT_MARK}unobserved;"
-"""Followed by `TOKEN;NUMBER`, this key says that the handler has not seen the signal in that entry.
-A restart under the same fencing token makes the signal unread again."""
-
-PARKED_KEY: Final = f"parked{HINT_MARK}parked;"
-"""Followed by a fencing token, this key holds a worker's note on why it cannot continue the run."""
-
-RESOLVED_KEY: Final = f"resolved{HINT_MARK}resolved;"
-"""Followed by the number of such a note, this key holds an operator's "keep" or "rerun"."""
+from coord.common.journal_keys import ASIDE_KEY as ASIDE_KEY
+from coord.common.journal_keys import CHILD_FOLLOW_UP as CHILD_FOLLOW_UP
+from coord.common.journal_keys import HINT_MARK as HINT_MARK
+from coord.common.journal_keys import OBSERVED_FAILURE_HINT as OBSERVED_FAILURE_HINT
+from coord.common.journal_keys import OBSERVED_HINT as OBSERVED_HINT
+from coord.common.journal_keys import OUTPUT_KEY as OUTPUT_KEY
+from coord.common.journal_keys import PARKED_KEY as PARKED_KEY
+from coord.common.journal_keys import RESOLVED_KEY as RESOLVED_KEY
+from coord.common.journal_keys import STRICT_HINT as STRICT_HINT
+from coord.common.journal_keys import UNLOCKED_HINT as UNLOCKED_HINT
+from coord.common.journal_keys import UNOBSERVED_KEY as UNOBSERVED_KEY
+from coord.common.journal_keys import split_key as split_key
 
 ACTED_ON: Final = "acted on "
 """In a list of dropped failures, this precedes the ID of a child that a retry leaves failed."""
 
-CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
-"""Matches the keys of the calls with which a handler submits, awaits or cancels a child."""
-
 LOCK_SIGNAL: Final = "$lock:"
 """Followed by the number of a `ctx.lock` block, this is the signal of its request and its wait."""
-
-UNLOCKED_HINT: Final = "unlocked;"
-"""Followed by the number of such a block, this is the hint of the entry that ends it."""
-
-STRICT_HINT: Final = "!strict"
-"""A field of the hints that a run under the strict replay rules writes."""
 
 JOURNAL_FORMAT: Final = 6
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
@@ -128,12 +108,6 @@ def discarded_as(entry: JournalEntry) -> tuple[str, str]:
     """Return what a discarded entry was ("step", "wait" or "signal"), and its signal's name."""
     fields = json.loads(entry.detail)
     return fields["discarded"], fields["signal"]
-
-
-def split_key(stored_key: str) -> tuple[str, str]:
-    """Return the key and the hint of a stored key."""
-    key, mark, hint = stored_key.rpartition(HINT_MARK)
-    return (key, hint) if mark and ";" in hint else (stored_key, "")
 
 
 class JournalWrite(NamedTuple):

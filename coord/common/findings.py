@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
+
 _MAX_SHOWN: Final = 5
 _APPROVAL: Final = "$approval:"  # followed by ID:NAME, this signal carries a decision
 
@@ -21,7 +23,7 @@ class Move(StrEnum):
     @property
     def key(self) -> str:
         """The key under which a worker notes the first such change. Replay ignores that entry."""
-        return f"about the workspace: moved {self} 0\x1fobserved;"
+        return f"{ASIDE_KEY}the workspace: moved {self} 0{HINT_MARK}{OBSERVED_HINT}"
 
     @property
     def explanation(self) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from coord.client import JournalState, JournalWrite
-from coord.client.journal_types import split_key
+from coord.common.journal_keys import note_in, split_key
 
 _WRITTEN: Final = {
     JournalState.STEP: "the outcome of step",
@@ -24,8 +24,7 @@ _WRITTEN: Final = {
 
 def _written(item: JournalWrite) -> str:
     key, hint = split_key(item.key)
-    is_note = bool(hint) and not hint.startswith(";")
-    return f"the entry {key!r}" if is_note else f"{_WRITTEN[item.state]} {key!r}"
+    return f"the entry {key!r}" if note_in(hint) else f"{_WRITTEN[item.state]} {key!r}"
 
 
 # What the cluster learns by a call, given the arguments of the call.

@@ -11,7 +11,7 @@ from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Unhandled
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.services import Observation
 from agentnode.replay.journal.lease_paths import portable_bytes
-from coord.client.journal_types import HINT_MARK
+from coord.common.journal_keys import DROP_KEY
 
 _SHOWN_BYTES = 60
 _ADVICE = (
@@ -89,7 +89,7 @@ def _follows_failure(claim: ClaimedTask) -> bool:
     reported the failure, so the number of the attempt does not show this."""
     entries = claim.handover.journal if claim.handover else ()
     last = next((entry for entry in reversed(entries) if entry.fencing_token), None)
-    if last is None or not last.stored_key.startswith(f"failures dropped{HINT_MARK}"):
+    if last is None or not last.stored_key.startswith(DROP_KEY):
         return False
     return bool(json.loads(last.outcome)["attempt_failed"])
 

@@ -25,18 +25,19 @@ from coord.client.journal_types import (
     is_aside,
     summary_of,
 )
+from coord.common import journal_keys
 
 PATH_KEY: Final = f"path{HINT_MARK}path;"
-KEY_READ: Final = f"idempotency key read{HINT_MARK}keyed;"
-CONTEXT_READ: Final = f"context read{HINT_MARK}read;"  # followed by the attribute
+KEY_READ: Final = journal_keys.KEY_READ
+CONTEXT_READ: Final = journal_keys.CONTEXT_READ  # followed by the attribute
 GENERATED_KEY: Final = f"generated defaults{HINT_MARK}generated;"
-PATCH_HINT: Final = "patched;"
+PATCH_HINT: Final = journal_keys.PATCH_HINT
 _NOTES: Final = (PATH_KEY, PARKED_KEY, RESOLVED_KEY)
 BACKOFF_KEY: Final = f"backoff{HINT_MARK}backoff;"  # see `agentnode.replay.calls.tries`
-DROP_KEY: Final = f"failures dropped{HINT_MARK}drop;"
+DROP_KEY: Final = journal_keys.DROP_KEY
 _NO_CALLS: Final = (UNOBSERVED_KEY, KEY_READ, CONTEXT_READ, BACKOFF_KEY)
-_RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
-_INHERITED: Final = f" result{HINT_MARK}inherited;"  # likewise
+_RESTART: Final = journal_keys.RESTART_KEY  # written by the cluster
+_INHERITED: Final = journal_keys.INHERITED  # likewise
 _OUTCOMES: Final = {
     JournalState.STEP: Kind.STEP,
     JournalState.EFFECT_DONE: Kind.EFFECT,

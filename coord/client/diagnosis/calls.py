@@ -26,6 +26,7 @@ from coord.client.tasks.recovery.rewinding import can_retry_from, is_draw
 from coord.client.transport.errors import CoordError
 from coord.client.types import Task
 from coord.common.causes import REPORTED
+from coord.common.journal_keys import DROP_HINT
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -63,7 +64,7 @@ async def children_acted_on(
 ) -> Sequence[str]:
     """Return the IDs of the failed children that a retry of the task leaves as they are, because
     its handler has acted on their failures."""
-    for entry in [one for one in entries if one.hint.startswith("drop;")][-1:]:
+    for entry in [one for one in entries if one.hint.startswith(DROP_HINT)][-1:]:
         found = await client.journal.read(task.task_id, after=entry.number - 1, limit=1)
         with suppress(ValueError, LookupError, TypeError):
             listed = map(str, json.loads(found[0].outcome)["failures"])

@@ -8,9 +8,9 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from coord.client.journal_types import ASIDE_KEY
 from coord.client.transport.errors import CoordError
 from coord.client.types import TaskExplanation, TaskState
+from coord.common.journal_keys import ASIDE_KEY
 
 if TYPE_CHECKING:
     from coord.client.client import Client

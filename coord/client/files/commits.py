@@ -11,15 +11,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from coord.client.files.errors import damaged
-from coord.client.journal_types import (
-    ASIDE_KEY,
-    HINT_MARK,
-    OBSERVED_HINT,
-    JournalEntry,
-    JournalState,
-    JournalWrite,
-    is_aside,
-)
+from coord.client.journal_types import JournalEntry, JournalState, JournalWrite, is_aside
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 _OF_STEPS: Final = f"{ASIDE_KEY}step files: "
 _OF_EFFECTS: Final = f"{ASIDE_KEY}effect files: "  # a fork copies these from the whole journal

@@ -13,7 +13,6 @@ import pydantic_core
 
 from coord.client.history.types import RunDetails
 from coord.client.journal_types import (
-    OBSERVED_HINT,
     JournalEntry,
     JournalState,
     is_aside,
@@ -21,6 +20,7 @@ from coord.client.journal_types import (
     summary_of,
 )
 from coord.client.runs.inputs import StepInputs, step_name
+from coord.common.journal_keys import CANCELLED_HINT, FAILED_HINT, OBSERVED_HINT, note_in
 from coord.common.pointers import TOO_LARGE_TO_SHOW
 
 Case = dict[str, Any]
@@ -92,7 +92,7 @@ class Cases:
 
     def _is_chosen(self, entry: JournalEntry) -> bool:
         is_call = entry.state <= JournalState.EFFECT_NOT_DONE and not is_discarded(entry)
-        is_note = entry.hint.partition(";")[0] and not entry.hint.startswith(OBSERVED_HINT)
+        is_note = note_in(entry.hint) and not entry.hint.startswith(OBSERVED_HINT)
         if not is_call or is_aside(entry) or (is_note and not _is_failure(entry)):
             return False
         name = step_name(entry)
@@ -109,7 +109,7 @@ def evals_case(case: Case) -> Case:
 
 
 def _is_failure(entry: JournalEntry) -> bool:
-    return entry.hint.startswith(("failed;", "cancelled;"))
+    return entry.hint.startswith((FAILED_HINT, CANCELLED_HINT))
 
 
 def _outcome(entry: JournalEntry) -> Case:
@@ -121,7 +121,7 @@ def _outcome(entry: JournalEntry) -> Case:
         try:
             return {"error": summary_of(json.loads(entry.outcome))}
         except ValueError, LookupError, TypeError, AttributeError:
-            return {"error": entry.hint.partition(";")[0]}
+            return {"error": note_in(entry.hint)}
     if entry.hint.startswith(OBSERVED_HINT) and entry.outcome.startswith(b'{"error":'):
         return _value("error", entry.outcome.partition(b":")[2][:-1])
     if entry.outcome[:1] == b"\0":  # the step has returned bytes

@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from coord.client.journal_types import JournalEntry, JournalState, is_aside, is_discarded
+from coord.common.journal_keys import is_unnamed_step, note_in
 
 _ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?$)")
 _OF_ADAPTER: Final = re.compile(r"(.+?)(?:\[[^]]+\])?#\d+@[0-9a-f]{12}")
@@ -31,7 +32,7 @@ SHOWN_NOTES: Final = (
 
 def note_of(entry: JournalEntry) -> str:
     """Return what an entry says about a call, such as "failed"; empty if it is the outcome."""
-    return entry.hint.partition(";")[0]
+    return note_in(entry.hint)
 
 
 def name_of(entry: JournalEntry) -> str:
@@ -39,7 +40,7 @@ def name_of(entry: JournalEntry) -> str:
     if entry.state in _SIGNALS and not is_discarded(entry):
         return entry.signal
     name = entry.key.removesuffix(f" ({note_of(entry)})")
-    is_hashed = is_discarded(entry) or entry.hint.split(";")[2:4] == ["step", "0"]
+    is_hashed = is_discarded(entry) or is_unnamed_step(entry.hint)
     return _ARGUMENTS_HASH.sub("", name) if is_hashed else name
 
 

@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 lazy import zstandard
 
 from coord.client.journal_types import JournalEntry, JournalState
+from coord.common.journal_keys import identity_in
 
 MAX_PLAIN_BYTES: Final = 8 << 20
 MAX_STORED_BYTES: Final = 512 << 10
@@ -162,11 +163,7 @@ class StepInputs:
 
 def step_name(entry: JournalEntry) -> str:
     """Return the name of a call's function, or its key, without hashes, counts and notes."""
-    name, fields = entry.key, entry.hint.split(";")
-    if len(fields) > 4:  # see `agentnode.replay.journal.slots`
-        name, count = name.removesuffix(f" ({fields[0]})"), fields[4].rpartition(",")[2]
-        name = name if count == "1" else name.removesuffix(f"#{count}")
-    return bare_name(name)
+    return bare_name(identity_in(entry.key, entry.hint))
 
 
 def bare_name(identity: str) -> str:

@@ -6,13 +6,8 @@ import json
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from coord.client.journal_types import (
-    LOCK_SIGNAL,
-    UNLOCKED_HINT,
-    JournalEntry,
-    JournalState,
-    is_discarded,
-)
+from coord.client.journal_types import LOCK_SIGNAL, JournalEntry, JournalState, is_discarded
+from coord.common.journal_keys import UNLOCKED_HINT
 
 
 class LockEntry(NamedTuple):

@@ -20,6 +20,7 @@ from coord.client.tasks.needs import needs_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.errors import NotFoundError
 from coord.client.types import ClaimedTask, TaskState
+from coord.common.journal_keys import RESTART_HINT
 from coord.common.pointers import TOO_LARGE_TO_SHOW, is_pointer
 from coord.pb import history_pb2
 from coord.pb import task_pb2 as pb
@@ -123,7 +124,7 @@ async def recording_of(client: Client, info: pb.TaskInfo) -> Recording:
         first = await client.journal.read(info.task_id, limit=1, omit_outcomes=True)
         token = info.fencing_token or found.claim.fencing_token
         has_restarted = (
-            bool(first) and first[0].hint == "restart;" and first[0].fencing_token >= token
+            bool(first) and first[0].hint == RESTART_HINT and first[0].fencing_token >= token
         )
         if len(journal) >= left.journal_length and not has_restarted:
             return found.with_journal(tuple(journal[: left.journal_length]))
@@ -198,7 +199,7 @@ async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Re
     first, details = pages[0], details_from(pages)
     run = details.run
     given = next(
-        (one.outcome for one in details.steps[:1] if one.hint == "restart;"), details.input
+        (one.outcome for one in details.steps[:1] if one.hint == RESTART_HINT), details.input
     )
     if first.input_incomplete or given == TOO_LARGE_TO_SHOW:
         raise RecordingError(not_kept("its input"))

@@ -8,15 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from coord.client.journal_types import (
-    ASIDE_KEY,
-    HINT_MARK,
-    OBSERVED_HINT,
-    JournalEntry,
-    JournalState,
-    JournalWrite,
-    is_aside,
-)
+from coord.client.journal_types import JournalEntry, JournalState, JournalWrite, is_aside
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 RESTORE_NAME: Final = "restore workspace"
 _PREFIX: Final = f"{ASIDE_KEY}the workspace: restored in "

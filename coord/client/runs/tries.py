@@ -6,7 +6,8 @@ import json
 import re
 from typing import Final, NamedTuple
 
-from coord.client.journal_types import ASIDE_KEY, JournalEntry, is_aside
+from coord.client.journal_types import JournalEntry, is_aside
+from coord.common.journal_keys import ASIDE_KEY
 
 _KEY: Final = re.compile(rf"{ASIDE_KEY}step (.+) after entry \d+: try (\d{{1,9}})", re.DOTALL)
 _DIGEST: Final = re.compile(r":[0-9a-f]{16}(?=(#\d+)?$)")

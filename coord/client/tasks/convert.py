@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from coord.client.durations import option_value
 from coord.client.family_types import NO_RELATIVES, Child, Parent, Relatives
-from coord.client.journal_types import Handover, JournalEntry, JournalState, split_key
+from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.scheduling_types import Blocker
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
@@ -19,6 +19,7 @@ from coord.client.transport.errors import CoordError, TaskFailedError, from_reas
 from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
 from coord.common.advice import cited
 from coord.common.causes import REPORTED, Lead
+from coord.common.journal_keys import split_key
 from coord.common.released_messages import shown_reason
 from coord.common.task_options.table import OPTIONS
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2

@@ -12,8 +12,6 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.journal import Journal
 from coord.client.journal_types import (
-    PARKED_KEY,
-    RESOLVED_KEY,
     CodedChange,
     JournalEntry,
     JournalState,
@@ -27,6 +25,7 @@ from coord.client.transport.retry import Deadline
 from coord.client.types import Task, TaskState
 from coord.common.advice import cited
 from coord.common.causes import OF_REPLAY
+from coord.common.journal_keys import PARKED_KEY, RESOLVED_KEY, RESTART_HINT
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
 
@@ -174,7 +173,7 @@ class Foreseen(NamedTuple):
 
 def foreseen(task_id: str, note: str, entries: Sequence[JournalEntry]) -> Foreseen:
     """Return a note about a run whose whole journal is `entries`."""
-    token = next((one.fencing_token for one in entries[:1] if one.hint == "restart;"), 0)
+    token = next((one.fencing_token for one in entries[:1] if one.hint == RESTART_HINT), 0)
     return Foreseen(task_id, note, len(entries), token)
 
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.common.journal_keys import CONTEXT_READ, FETCH, RESTART_KEY
 from coord.core.base.context import Context
 from coord.core.base.levels import CACHE_SHARING_LEVEL
-from coord.core.journal.state import FETCH, RESTART_KEY, Entry, EntryState
+from coord.core.journal.state import Entry, EntryState
 from coord.core.tasks.boards import BOARD_CALL
 from coord.core.tasks.cache.sharing import Unshared, dependents, unshare
 from coord.core.tasks.family import child_in_signal
@@ -20,7 +21,6 @@ from coord.core.workflows.definitions.model import Approval, Node, Wait, digests
 from coord.core.workflows.state.records import TERMINAL, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
-CONTEXT_READ: Final = "context read\x1fread;"  # a journal key, followed by the attribute
 _MAX_CHILDREN: Final = 10_000
 _MAX_DEFINITIONS: Final = 100
 _MAX_NAME_CHARS: Final = 32

@@ -6,11 +6,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from coord.common.journal_keys import RESTART_KEY
 from coord.core.base.invariants import invariant
 from coord.core.base.levels import CHILDREN_LEVEL, CONTROLS_LEVEL, OUTLASTING_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
-from coord.core.journal.state import RESTART_KEY
 from coord.core.state import State
 from coord.core.tasks.family import Family, JobKind, Link
 from coord.core.tasks.states import CANCELLED, COMPLETED, DEAD, SUSPENDED

@@ -8,6 +8,7 @@ from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
+from coord.common.journal_keys import RESTART_KEY
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
@@ -32,14 +33,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.journal.approvals import requests_of
 from coord.core.journal.open_calls import OpenCalls, open_calls
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import (
-    ENTRY_US,
-    RESTART_KEY,
-    Entry,
-    EntryState,
-    JournalTables,
-    add_entry,
-)
+from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.cache.state import takes_turns

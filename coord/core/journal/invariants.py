@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
+from coord.common.journal_keys import RESTART_KEY
 from coord.core.base.invariants import invariant
 from coord.core.base.levels import JOURNALS_LEVEL
 from coord.core.base.values import Ref, crc_of, size_of
 from coord.core.journal.packing import header_of
 from coord.core.journal.state import (
-    RESTART_KEY,
     Entry,
     EntryId,
     EntryState,

@@ -9,6 +9,13 @@ import json
 from dataclasses import field, replace
 from typing import Final
 
+from coord.common.journal_keys import (
+    CANCELLED_NOTE,
+    FAILED_NOTE,
+    HINT_MARK,
+    INHERITED,
+    child_call_in,
+)
 from coord.common.records import dataclass
 from coord.core.base.values import Value
 from coord.core.journal.state import Entry, EntryState
@@ -20,12 +27,7 @@ from coord.core.tasks.tables import TaskTables
 
 _STEP: Final = int(EntryState.STEP)
 _TIMED_OUT: Final = int(EntryState.TIMED_OUT)
-_CALLS: Final = frozenset({"start", "wait", "timeout", "hedge", "outcome", "cancel", "result"})
 _MAX_ID_BYTES: Final = 100
-_HINT: Final = "\x1f"
-_CANCELLED: Final = "\x1fcancelled;"
-_FAILED: Final = "\x1ffailed;"
-_INHERITED: Final = "child {} result\x1finherited;"
 
 
 @dataclass(slots=True)
@@ -58,8 +60,8 @@ def open_calls(tasks: TaskTables, source: Task, entries: list[Entry], after: int
         _mark_cancelled(children, entries, source.mod_revision)
     signals = {entry.signal for entry in entries}
     for number, entry in enumerate(entries[:after], 1):
-        is_draw = entry.key.startswith("child ") and _HINT in entry.key
-        token = _id_in(entry.outcome) if is_draw and not _call_in(entry.key)[0] else ""
+        is_draw = entry.key.startswith("child ") and HINT_MARK in entry.key
+        token = _id_in(entry.outcome) if is_draw and not child_call_in(entry.key)[0] else ""
         if not token:
             continue
         started_at = starts.get(token, 0)
@@ -84,22 +86,15 @@ def _id_in(outcome: Value) -> str:
     return outcome[1:-1].decode() if outcome[1:-1].replace(b"-", b"").isalnum() else ""
 
 
-def _call_in(key: str) -> tuple[str, str]:
-    """Return the child's token or ID in a key and the kind of call, or two empty strings."""
-    words = key.partition(_HINT)[0].split(" ", 3)
-    is_call = len(words) > 2 and words[0] == "child" and words[2] in _CALLS
-    return (words[1], words[2]) if is_call else ("", "")
-
-
 def _children(entries: list[Entry], after: int) -> tuple[dict[str, int], dict[str, _Child]]:
     """Return the entries that started children, by token, and the children by ID."""
     starts: dict[str, int] = {}
     children: dict[str, _Child] = {}
     for number, entry in enumerate(entries, 1):
-        name, what = _call_in(entry.key)
+        name, what = child_call_in(entry.key)
         if not name:
             continue
-        is_plain = _HINT not in entry.key
+        is_plain = HINT_MARK not in entry.key
         other = _id_in(entry.outcome) if is_plain else ""
         if what == "start" and other:
             starts[name] = number
@@ -111,9 +106,9 @@ def _children(entries: list[Entry], after: int) -> tuple[dict[str, int], dict[st
         elif what == "result" or (what == "outcome" and is_plain and entry.outcome != b"null"):
             child.result = child.result or entry
             child.is_read |= number <= after
-        child.is_cancelled |= what == "cancel" or _CANCELLED in entry.key
-        child.has_failed |= what == "outcome" and _FAILED in entry.key
-        has_ended = entry.state == _TIMED_OUT or _CANCELLED in entry.key
+        child.is_cancelled |= what == "cancel" or CANCELLED_NOTE in entry.key
+        child.has_failed |= what == "outcome" and FAILED_NOTE in entry.key
+        has_ended = entry.state == _TIMED_OUT or CANCELLED_NOTE in entry.key
         child.is_observed |= number <= after and (has_ended or what in {"outcome", "cancel"})
     return starts, children
 
@@ -138,7 +133,7 @@ def _inherit(found: OpenCalls, tasks: TaskTables, namespace: str, child: _Child)
     if child.is_read:
         return True
     if child.result is not None:
-        found.added.append(replace(child.result, key=_INHERITED.format(child.ids[0])))
+        found.added.append(replace(child.result, key=f"child {child.ids[0]}{INHERITED}"))
         return True
     if child.is_observed:
         return True
@@ -154,7 +149,7 @@ def _inherit(found: OpenCalls, tasks: TaskTables, namespace: str, child: _Child)
 def _add_requests(found: OpenCalls, entries: list[Entry], after: int) -> None:
     ended = {entry.signal for entry in entries}
     for entry in entries:
-        if entry.state == _TIMED_OUT or _CANCELLED in entry.key:
+        if entry.state == _TIMED_OUT or CANCELLED_NOTE in entry.key:
             ended.add(entry.key.partition(" ")[0])
     for number, entry in enumerate(entries[:after], 1):
         is_send = entry.state == _STEP and entry.detail.startswith('{"offset"')

@@ -8,6 +8,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from coord.common.journal_keys import (
+    FIRST_OUTPUT_KEY,
+    OUTPUT_KEY,
+    RESTARTED_OUTPUT_KEY,
+    first_chunk_in,
+)
 from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.values import size_of
@@ -16,12 +22,8 @@ from coord.core.journal.state import Entry, EntryState, JournalTables
 from coord.core.state import State
 from coord.core.tasks.records import Task
 
-OUTPUT_KEY: Final = "output\x1foutput;"
-_FIRST_KEY: Final = OUTPUT_KEY + "1;1"
-_RESTART_KEY: Final = OUTPUT_KEY + "restart"
 _KEPT_SEGMENTS: Final = 128
 _KEPT_BYTES: Final = 1024 * 1024
-_MAX_DIGITS: Final = 18
 
 
 class Segment(NamedTuple):
@@ -34,7 +36,9 @@ class Segment(NamedTuple):
 def has_durable_output(state: State, serial: int) -> bool:
     """Return whether a task stores its output."""
     journal = journal_of(state).journals.get(serial)
-    return journal is not None and (_FIRST_KEY in journal.steps or _RESTART_KEY in journal.steps)
+    return journal is not None and (
+        FIRST_OUTPUT_KEY in journal.steps or RESTARTED_OUTPUT_KEY in journal.steps
+    )
 
 
 def output_segments(tables: JournalTables, serial: int) -> list[Segment]:
@@ -44,7 +48,7 @@ def output_segments(tables: JournalTables, serial: int) -> list[Segment]:
     if journal is None:
         return found
     for key, number in journal.steps.items():
-        first = _first_in(key) if key.startswith(OUTPUT_KEY) else 0
+        first = first_chunk_in(key) if key.startswith(OUTPUT_KEY) else 0
         if first:
             while found and found[-1].first >= first:
                 found.pop()
@@ -65,12 +69,6 @@ def output_after_restart(ctx: Context, tables: JournalTables, task: Task) -> lis
     if not kept:
         return kept
     marker = Entry(
-        _RESTART_KEY, int(EntryState.STEP), b"", task.token, task.attempt, "", ctx.wall_ms
+        RESTARTED_OUTPUT_KEY, int(EntryState.STEP), b"", task.token, task.attempt, "", ctx.wall_ms
     )
     return [marker, *reversed(kept)]
-
-
-def _first_in(key: str) -> int:
-    """Return the number of the first chunk, or 0 if the key is malformed."""
-    digits = key.rpartition(";")[2]
-    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < _MAX_DIGITS else 0

@@ -28,6 +28,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
+from coord.common.journal_keys import split_digest
 from coord.common.records import NamedTuple
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError
 from coord.core.base.values import PACKED_REF, Ref, Refs, Value, size_of
@@ -36,8 +37,6 @@ _FORMAT: Final = 2
 _WITH_INPUTS: Final = 3
 _OPAQUE: Final = 4
 _HEADER: Final = struct.Struct(">HIHQIH")
-_HINT: Final = "\x1f"
-_DIGEST_DIGITS: Final = 16
 _MAX_SHARED_BYTES: Final = 4_096
 _JSON: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
@@ -111,7 +110,7 @@ def pack(
     previous_ms = 0
     for at, fields in enumerate(entries):
         key, state, outcome, token, attempt, worker, wall_ms, signal, detail = fields
-        prefix, name, hint = _split_key(key)
+        prefix, name, hint = split_digest(key)
         shared = (
             (state, prefix, hint, marks[at]) if marks and at in marks else (state, prefix, hint)
         )
@@ -210,17 +209,6 @@ def decode_packed(row: GivenRow) -> tuple[int, Packed]:
 @lru_cache(1_024)
 def _shared(patterns: bytes) -> bytes:
     return patterns
-
-
-def _split_key(key: str) -> tuple[str | None, bytes, str]:
-    """Return the text before the digest, the digest, and the hint with its separator. Without a
-    digest, the first two are None and the whole name."""
-    name, separator, hint = key.partition(_HINT)
-    digits = name[-_DIGEST_DIGITS:]
-    prefix = name[:-_DIGEST_DIGITS]
-    if prefix.endswith(":") and not digits.strip("0123456789abcdef"):
-        return prefix, bytes.fromhex(digits), separator + hint
-    return None, name.encode(), separator + hint
 
 
 def _write_varints(body: bytearray, numbers: list[int]) -> None:

@@ -22,6 +22,16 @@ from collections.abc import Mapping
 from typing import Final
 
 from coord.common.advice import cited
+from coord.common.journal_keys import (
+    FETCH,
+    FORESEEN_NOTE_KEY,
+    OBSERVED,
+    PARKED_KEY,
+    RESOLVED_KEY,
+    RESTART_KEY,
+    RETRY_NOTE_KEY,
+    discarded_key,
+)
 from coord.common.records import dataclass
 from coord.core.base.access import Access
 from coord.core.base.bounds import MAX_TOKEN, check_range, check_utf8_size, invalid, validate_name
@@ -36,9 +46,6 @@ from coord.core.domain import CommandSpec, Trim, under_way
 from coord.core.journal.queries import journal_of, unsealing_us
 from coord.core.journal.state import (
     ENTRY_US,
-    FETCH,
-    OBSERVED,
-    RESTART_KEY,
     Entry,
     EntryState,
     Journal,
@@ -64,8 +71,6 @@ from coord.core.tasks.versioning import offer_again
 
 _KEEP: Final = b'"keep"'
 _RERUN: Final = b'"rerun"'
-_PARKED_KEY: Final = "parked\x1fparked;"
-_RESOLVED_KEY: Final = "resolved\x1fresolved;"
 _STEP: Final = int(EntryState.STEP)
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
@@ -178,7 +183,7 @@ def _resolve(ctx: Context, tables: JournalTables, command: ResolveTask) -> Rejec
         _discard(ctx, tables, task, command, command.note)
         task.wait = None
     # There is at most one decision for each note, so even a full journal takes it.
-    key, decision = f"{_RESOLVED_KEY}{command.note}", _RERUN if command.rerun else _KEEP
+    key, decision = f"{RESOLVED_KEY}{command.note}", _RERUN if command.rerun else _KEEP
     add_entry(ctx, tables, task, Entry(key, _STEP, decision, 0, 0, "", ctx.wall_ms))
     offer_again(ctx, tables.tasks, task)
     return Done(task.mod_revision)
@@ -196,7 +201,7 @@ def _retry_from(
         return obstacle
     journal, note = tables.journals.get(task.serial) or Journal(), command.foreseen.encode()
     number = journal.last + 1
-    key = f"{_PARKED_KEY}retry;{number}"
+    key = f"{RETRY_NOTE_KEY}{number}"
     if not command.discard:
         return invalid("discard", "ended_revision requires an entry to discard")
     if task.token < task.serial:
@@ -207,7 +212,7 @@ def _retry_from(
     task = tables.tasks.tasks.edit(task.serial)
     _discard(ctx, tables, task, command, number)
     add_entry(ctx, tables, task, Entry(key, _STEP, note, task.token, 0, "", ctx.wall_ms))
-    decision = Entry(f"{_RESOLVED_KEY}{number}", _STEP, _RERUN, 0, 0, "", ctx.wall_ms)
+    decision = Entry(f"{RESOLVED_KEY}{number}", _STEP, _RERUN, 0, 0, "", ctx.wall_ms)
     add_entry(ctx, tables, task, decision)
     if obstacle is None:
         readmit(ctx, tables.tasks, task)
@@ -227,8 +232,8 @@ def _unresolvable(task: Task, why: str) -> Rejected:
 
 def _open_note(journal: Journal) -> int:
     """Return the number of the latest note if it has no decision, and 0 otherwise."""
-    notes = [number for key, number in journal.steps.items() if key.startswith(_PARKED_KEY)]
-    return max(notes) if notes and f"{_RESOLVED_KEY}{max(notes)}" not in journal.steps else 0
+    notes = [number for key, number in journal.steps.items() if key.startswith(PARKED_KEY)]
+    return max(notes) if notes and f"{RESOLVED_KEY}{max(notes)}" not in journal.steps else 0
 
 
 def _obstacle(task: Task, journal: Journal, note: int) -> str:
@@ -247,13 +252,13 @@ def _keep_in_advance(
     if why := _obstacle_in_advance(tables, task, journal, command):
         return _unresolvable(task, why)
     number, note = journal.last + 1, command.foreseen.encode()
-    key = f"{_PARKED_KEY}foreseen;{number}"
+    key = f"{FORESEEN_NOTE_KEY}{number}"
     if refused := check_room(ctx, tables, task, key, note):
         return refused
     task = tables.tasks.tasks.edit(task.serial)
     # Replays ignore notes with the tokens of other tasks, which forks copy.
     add_entry(ctx, tables, task, Entry(key, _STEP, note, task.token, 0, "", ctx.wall_ms))
-    decision = Entry(f"{_RESOLVED_KEY}{number}", _STEP, _KEEP, 0, 0, "", ctx.wall_ms)
+    decision = Entry(f"{RESOLVED_KEY}{number}", _STEP, _KEEP, 0, 0, "", ctx.wall_ms)
     add_entry(ctx, tables, task, decision)
     if has_changed(task) and task.lease is None:
         offer_again(ctx, tables.tasks, task)
@@ -276,7 +281,7 @@ def _obstacle_in_advance(
         return "moved"
     for number in range(command.journal_length + 1, journal.last + 1):
         entry = tables.entries[task.serial, number]
-        if entry.key.startswith(_RESOLVED_KEY) and entry.outcome != _KEEP:
+        if entry.key.startswith(RESOLVED_KEY) and entry.outcome != _KEEP:
             return "moved"
     # That worker may park the run again without a new note, which would leave nothing to resolve.
     return "tried" if task.lease is not None and _open_note(journal) else ""
@@ -286,7 +291,7 @@ def _is_discardable(entry: Entry | None) -> bool:
     return (
         entry is not None
         and entry.state in _DISCARDABLE
-        and not entry.key.startswith((RESTART_KEY, _PARKED_KEY, _RESOLVED_KEY))
+        and not entry.key.startswith((RESTART_KEY, PARKED_KEY, RESOLVED_KEY))
         and not entry.key.endswith((FETCH, *OBSERVED))
         and not entry.signal.startswith(_DELIVERED_ONCE)
     )
@@ -339,8 +344,7 @@ def _discard_entry(
     else:
         kind, index = ("step", journal.steps) if entry.state == _STEP else ("wait", journal.waits)
         index.pop(entry.key, None)
-        shown = entry.key.partition("\x1f")[0]
-        entry.key, entry.state = f"{shown}\x1fdiscarded;{number}", _STEP
+        entry.key, entry.state = discarded_key(entry.key, number), _STEP
         journal.steps[entry.key] = max(number, journal.steps.get(entry.key, 0))
     entry.signal, entry.detail = "", json.dumps({"discarded": kind, "signal": entry.signal})
     grow_journal(tables.tasks, task, entry.size - size)

@@ -9,6 +9,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from coord.common.journal_keys import FETCH, OBSERVED
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.levels import EXACT_RESTORE_LEVEL, FETCHES_LEVEL, VALUES_LEVEL
@@ -38,11 +39,7 @@ from coord.core.tasks.tables import TaskTables
 
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500
-RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
 APPROVAL: Final = "$approval:"  # begins the signals of `coord.core.journal.approvals`
-FETCH: Final = "\x1ffetch;"  # ends the keys under which workers record fetches from topics
-# Likewise for calls that are recorded but never replayed.
-OBSERVED: Final = ("\x1fobserved;", "\x1fobserved;failed;")
 _EXEMPT: Final = (FETCH, *OBSERVED)
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 

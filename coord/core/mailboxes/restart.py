@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import RESTART_KEY, UNOBSERVED_KEY
 from coord.common.pointers import is_pointer
 from coord.common.released_messages import RESTARTED
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
@@ -22,7 +23,6 @@ from coord.core.blobs.attaching import OUTCOME, check_upload, drop_files, names_
 from coord.core.journal.output import output_after_restart
 from coord.core.journal.state import (
     APPROVAL,
-    RESTART_KEY,
     Entry,
     EntryState,
     JournalTables,
@@ -47,8 +47,6 @@ _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 _KEPT_IDS: Final = 100  # of consumed signals
-# Followed by a fencing token and the number of a wait's end: the handler did not see that signal.
-UNOBSERVED_KEY: Final = "signal not observed\x1funobserved;"
 # Signals for calls of the old run, which the new one cannot make again.
 _OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL, LOCK_SIGNAL)
 

@@ -5,12 +5,13 @@ mailbox when the instance dies or is cancelled, and from there to the next insta
 
 from __future__ import annotations
 
+from coord.common.journal_keys import RESTART_KEY
 from coord.common.pointers import is_pointer
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.blobs.attaching import OUTCOME, names_in
 from coord.core.blobs.store import Blob
-from coord.core.journal.state import RESTART_KEY, Entry, EntryState, add_entry
+from coord.core.journal.state import Entry, EntryState, add_entry
 from coord.core.mailboxes.state import MailboxTables, SavedState
 from coord.core.mailboxes.turns import content_of, state_entry
 from coord.core.tasks.records import LastAttempt, Task, task_id_of

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from coord.common.journal_keys import KEY_READ, RESTART_KEY
 from coord.common.pointers import is_pointer, parse
 from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.request import labels_of
 from coord.core.base.values import ref_of
 from coord.core.blobs.store import DELETED
-from coord.core.journal.state import RESTART_KEY, Entry, EntryState
+from coord.core.journal.state import Entry, EntryState
 from coord.core.mailboxes.state import MailboxTables
 from coord.core.tasks.mail import mailbox_in, served_mailbox
 from coord.core.tasks.records import Task
@@ -19,7 +20,6 @@ from coord.core.topics.records import Message
 
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry
-_KEY_READ: Final = "idempotency key read\x1fkeyed;"  # by a step, which may have paid with it
 _FREE_ENTRIES: Final = 16  # of a journal: the usual cost of ending a task covers them
 
 
@@ -89,7 +89,7 @@ def has_acted(tables: MailboxTables, task: Task) -> bool:
     journal = tables.journals.journals.get(serial)
     if journal is None:
         return False
-    if _KEY_READ in journal.steps:
+    if KEY_READ in journal.steps:
         return True
     if any(entries[serial, number].state != _NOT_DONE for number in journal.effects.values()):
         return True

@@ -17,6 +17,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import is_about_call, is_open_wait
 from coord.common.records import NamedTuple
 from coord.core.base import legacy_messages
 from coord.core.base.levels import RELEASES_LEVEL
@@ -33,8 +34,6 @@ ANY_RELEASE: Final = "*"  # as the target of a pin: that of the next worker
 PINNED: Final = ReleasePin()
 
 _NAME_CHARS: Final = 16
-_KINDS: Final = frozenset({"step", "effect", "wait"})
-_OPEN_WAITS: Final = ("pending;", "deadline;")
 _OF_RELEASES: Final = (ReturnCause.STAYS_ON_RELEASE, ReturnCause.RELEASE_UNUSABLE)
 _RETIRED: Final = "an operator has retired it"
 
@@ -177,10 +176,10 @@ class Releases:
         """Do the same if the holder's new journal entry records a call. A replay that does not fit
         also writes entries, but only about itself."""
         if task.pin and (task.pin.former or task.pin.is_new):
-            is_news = not key.partition("\x1f")[2].startswith(_OPEN_WAITS)
+            is_news = not is_open_wait(key)
         else:
             is_news = self.running(level, task) != task.release
-        if is_news and (marks or _is_call(key)):
+        if is_news and (marks or is_about_call(key)):
             self.note_progress(level, task)
 
     def fallback(self, level: int, task: Task, *, is_child: bool = False) -> Fallback | None:
@@ -227,11 +226,6 @@ class Releases:
 def is_release(name: str) -> bool:
     """Return whether a text has the form of a release's name."""
     return len(name) == _NAME_CHARS and not name.strip("0123456789abcdef")
-
-
-def _is_call(key: str) -> bool:
-    """See `agentnode.replay.journal.slots` for the form of keys."""
-    return not _KINDS.isdisjoint(key.partition("\x1f")[2].split(";", 3)[2:3])
 
 
 def _encode(name: Name, revision: int) -> Row:

@@ -12,15 +12,15 @@ from typing import Any, Final, NamedTuple
 from agentnode.replay.execution.output import COMMIT_KEY
 from agentnode.replay.journal.history import KEY_READ, Aside
 from coord.client import Client, JournalEntry, JournalState, NotFoundError, PermissionDeniedError
-from coord.client.journal_types import CHILD_FOLLOW_UP, OUTPUT_KEY, is_discarded
+from coord.client.journal_types import is_discarded
 from coord.client.runs.inputs import bare_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
 from coord.client.tasks.recovery.rewinding import can_retry_from
+from coord.common.journal_keys import CHILD_FOLLOW_UP, OUTPUT_KEY, RESTART_HINT
 from coord.integrations.chat.parts import TASK_ID, Exchange
 
 TRANSCRIPT_CALL: Final = "chat transcript"  # the key of the send with which a turn ends
 KEEPS_STATE: Final = "chat keeps state"  # the key of a step that makes a turn irreplaceable
-_RESTART_HINT: Final = "restart;"
 _MAX_TASKS: Final = 200
 _CHILD_START: Final = re.compile(r"child \S+ (start|hedge) \d+$")
 UNFINISHED: Final = "started a task that had not finished"
@@ -88,7 +88,7 @@ async def _action_in(client: Client, task_id: str, entry: JournalEntry) -> str:
         return "performed an action"
     if entry.key == KEEPS_STATE:
         return "changed state that later answers depend on"
-    if entry.hint == _RESTART_HINT:  # the restart has emptied its journal
+    if entry.hint == RESTART_HINT:  # the restart has emptied its journal
         return _UNKNOWN
     if is_discarded(entry):
         return ""

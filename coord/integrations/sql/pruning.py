@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from coord.client import Client, ClusterStatus, NotFoundError, PermissionDeniedError
 from coord.client.durations import Duration, to_ms
+from coord.common.journal_keys import RESTART_HINT
 from coord.integrations.sql import database, markers
 from coord.integrations.sql.database import AnyEngine
 from coord.integrations.sql.markers import TABLE
@@ -85,7 +86,7 @@ async def _needed_from(client: Client, task_id: str, submitted_ms: int, revision
         return math.inf
     except PermissionDeniedError:
         return 0
-    return first[0].fencing_token if first and first[0].hint == "restart;" else 0
+    return first[0].fencing_token if first and first[0].hint == RESTART_HINT else 0
 
 
 def _select(query: Any, engine: sa.Engine) -> list[Any]:

@@ -1,7 +1,7 @@
 """Recipes for tasks: their attempts, journals, children, locks, limits and releases."""
 
+from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED, STAYS, UNUSABLE
-from coord.core.journal.resolving import _PARKED_KEY
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.releases import PINS_LABEL, RELEASE_LABEL
@@ -120,7 +120,7 @@ def fail_tasks(d):
 
 @recipe("work", 1.5, then="move_runs resolve_task")
 def release_tasks(d):
-    noted = [at[0] for at, one in d.tables["journal"].items() if one.key.startswith(_PARKED_KEY)]
+    noted = [at[0] for at, one in d.tables["journal"].items() if one.key.startswith(PARKED_KEY)]
     agents = [one.instance for one in d.tables["mailboxes"].values()]
     how = d.one(
         {"delay_ms": d.one(0, d.ms())},
@@ -176,7 +176,7 @@ def write_journal(d):
         return {"items": [d.recorded("effect") | {"state": d.one(3, 4)}]}
     if d.chance(0.25):
         return {"items": [d.call("effect\x1f") | {"state": 2} | d.some(0.5, repeatable=True)]}
-    call = d.call(d.one("step\x1f", "step\x1f", _PARKED_KEY))
+    call = d.call(d.one("step\x1f", "step\x1f", PARKED_KEY))
     return {"items": [call | {"state": 1, "outcome": d.value()} | d.some(0.3, input=d.value())]}
 
 

@@ -16,19 +16,25 @@ from coord.cli.tasks.views import moment
 from coord.client import JournalEntry, JournalState
 from coord.client.files.commits import Outcomes, commits_in, is_commit
 from coord.client.files.errors import FilesError
-from coord.client.journal_types import (
-    OBSERVED_FAILURE_HINT,
-    PARKED_KEY,
-    discarded_as,
-    is_aside,
-    is_discarded,
-    summary_of,
-)
+from coord.client.journal_types import discarded_as, is_aside, is_discarded, summary_of
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.inputs import StepInput, StepInputs
 from coord.client.runs.locks import lock_entry
 from coord.client.runs.restores import RESTORE_NAME, restore_ms
 from coord.client.runs.tries import failed_try, try_in
+from coord.common.journal_keys import (
+    DROP_HINT,
+    FAILED_HINT,
+    OBSERVED_FAILURE_HINT,
+    OUTPUT_HINT,
+    PARKED_HINT,
+    PARKED_KEY,
+    PATCH_HINT,
+    PATH_HINT,
+    PENDING_HINT,
+    RESOLVED_HINT,
+    kind_in,
+)
 from coord.common.terminal.text import gist
 
 _Row = tuple[object, ...]
@@ -43,7 +49,7 @@ _WORDS: Final = {
     JournalState.WAITED: ("wait", "done"),
     JournalState.TIMED_OUT: ("wait", "timed-out"),
 }
-_NOTES: Final = ("parked;", "resolved;", "path;", "pending;", "patched;")
+_NOTES: Final = (PARKED_HINT, RESOLVED_HINT, PATH_HINT, PENDING_HINT, PATCH_HINT)
 ENTRY_ROW: Final = (
     Column("number", rank=4),
     "kind",
@@ -155,9 +161,9 @@ def _input_text(given: StepInput) -> str:
 
 def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     """Return kind and state, and the outcome. The SDK records failures as steps with a hint."""
-    if entry.hint.startswith("drop;"):
+    if entry.hint.startswith(DROP_HINT):
         return ("note", "done"), ""
-    if entry.hint.startswith("output;"):
+    if entry.hint.startswith(OUTPUT_HINT):
         return ("note", "done"), f"{entry.outcome_bytes} bytes of durable output"
     if entry.stored_key.startswith(PARKED_KEY):
         with contextlib.suppress(ValueError, LookupError, TypeError):
@@ -170,9 +176,9 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
         return ("step", "retried"), failed.error
     if entry.hint == OBSERVED_FAILURE_HINT:
         return ("step", "failed"), bytes_cell(entry.outcome)
-    if entry.hint.startswith("failed;"):
+    if entry.hint.startswith(FAILED_HINT) and (kind := kind_in(entry.hint)):
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
-            return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))
+            return (kind, "failed"), summary_of(json.loads(entry.outcome))
     return _words(entry), bytes_cell(entry.outcome)
 
 

@@ -1,8 +1,7 @@
 """What a retry from a step discards, according to the journal alone.
 
 The result is a note in the format of a parked run's, so `coord.client.tasks.resolving` previews and
-applies it. This module reads the keys that `agentnode.replay.journal.slots` and `marks`
-describe."""
+applies it. This module reads the marks that `agentnode.replay.journal.marks` describes."""
 
 from __future__ import annotations
 
@@ -14,24 +13,25 @@ from typing import Any, Final, NamedTuple
 
 from coord.client.files.commits import commits_in, left_by_graph
 from coord.client.journal_types import (
-    ASIDE_KEY,
-    CHILD_FOLLOW_UP,
     LOCK_SIGNAL,
-    PARKED_KEY,
     JournalEntry,
     JournalState,
     is_aside,
     is_discarded,
 )
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.common.journal_keys import (
+    ASIDE_KEY,
+    CHILD_FOLLOW_UP,
+    RETRY_NOTE_KEY,
+    CallHint,
+    call_hint,
+)
 
 _WAITS: Final = (JournalState.WAITED, JournalState.TIMED_OUT)
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
-_KINDS: Final = ("step", "effect", "wait")
 _KEY_READ: Final = ": key read 0"  # ends the aside of a step that has read its idempotency key
 _DRAWS: Final = ("step ctx.uuid:", "step ctx.random:")
-_RETRY_NOTE: Final = f"{PARKED_KEY}retry;"
-_HINT_FIELDS: Final = 10
 _SAME_CHARS: Final = 160  # workers shorten the names of calls that are much longer
 
 
@@ -75,19 +75,18 @@ def _call_of(entry: JournalEntry) -> _Call | None:
     is_follow_up = CHILD_FOLLOW_UP.match(entry.key) or entry.key.startswith("$reply:")
     if is_follow_up or entry.state in _SIGNALS or is_discarded(entry):
         return None
-    hint, _, marks = entry.hint.partition(".")
-    fields = hint.split(";")
+    hint = call_hint(entry.hint)
     if not entry.hint:
         is_step = entry.state is JournalState.STEP
         kind = "step" if is_step else "wait" if entry.state in _WAITS else "effect"
-        fields, marks = ["", "", kind, "1", "", "", ""], entry.marks.partition(".")[2]
-    elif len(fields) != _HINT_FIELDS or fields[2] not in _KINDS:
+        hint = CallHint("", kind, has_key=True, marks=entry.marks.partition(".")[2])
+    if hint is None:
         return None
-    note, _, kind, named, _, site, branch = fields[:7]
+    note, kind, has_key, site, branch, marks = hint
     order, inside, checkpoint, _, _, _, values = [*marks.split("."), *[""] * 7][:7]
     name = f"{kind} {entry.key.removesuffix(f' ({note})')}"
     return _Call(
-        entry, name, note, named == "1", site, branch, bool(order), inside, checkpoint, bool(values)
+        entry, name, note, has_key, site, branch, bool(order), inside, checkpoint, bool(values)
     )
 
 
@@ -194,7 +193,9 @@ def _with_shared_files(
 def _left_by_retries(calls: Sequence[_Call], entries: Sequence[JournalEntry]) -> list[_Call]:
     """Return the calls that earlier retries from a step have left. A step that ran again has a
     higher number than they do, although the handler may make them after it."""
-    end = max((one.number for one in entries if one.stored_key.startswith(_RETRY_NOTE)), default=0)
+    end = max(
+        (one.number for one in entries if one.stored_key.startswith(RETRY_NOTE_KEY)), default=0
+    )
     start = min((one.number for one in entries if is_discarded(one)), default=end)
     return [call for call in calls if start < call.entry.number < end]
 

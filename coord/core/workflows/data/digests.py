@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.common.journal_keys import RESTART_KEY
 from coord.core.base.context import Context
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.base.values import Ref, Value, key_of
-from coord.core.journal.state import RESTART_KEY
 from coord.core.tasks.boards import BOARD_CALL
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm

@@ -10,13 +10,14 @@ from typing import Final
 from coord.client import JournalEntry, JournalState, RunAttempt
 from coord.client.files.commits import is_commit
 from coord.client.history.costs import ModelCall
-from coord.client.journal_types import OBSERVED_FAILURE_HINT, discarded_as, is_aside, is_discarded
+from coord.client.journal_types import discarded_as, is_aside, is_discarded
 from coord.client.mailboxes.types import MAILBOX_SIGNAL, REPLY_SIGNAL
 from coord.client.runs.entries import SHOWN_NOTES, adapter_call, is_internal, name_of, note_of
 from coord.client.runs.locks import lock_entry
 from coord.client.runs.restores import RESTORE_NAME, restore_ms
 from coord.client.runs.tries import try_in
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.common.journal_keys import OBSERVED_FAILURE_HINT
 from coord.web.dashboard.story.conversation import parsed
 from coord.web.dashboard.timeline import Span
 

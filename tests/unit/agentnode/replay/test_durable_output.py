@@ -19,8 +19,6 @@ from coord.client import (
     OutputReset,
     TaskFailedError,
 )
-from coord.client.journal_types import OUTPUT_KEY
-from coord.core.journal import output as core_output
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.web import events_in, web_client
 
@@ -98,10 +96,6 @@ async def late_text(cluster: LocalCluster, task_id: str) -> str:
     events = await events_of(cluster, task_id)
     assert not resets(events)
     return text_of(events)
-
-
-def test_workers_and_nodes_agree_on_the_key() -> None:
-    assert OUTPUT_KEY == core_output.OUTPUT_KEY
 
 
 @pytest.mark.slow

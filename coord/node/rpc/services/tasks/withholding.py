@@ -19,12 +19,12 @@ of it. This is no rule of the state machine, so a new format needs no feature le
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final
 
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import ANY_HINT, HINT_MARK, SDK_CALL_HINT, STRICT_FIELD
 from coord.common.released_messages import FOREIGN
 from coord.common.request_defaults import PLAIN_DIALECT
 from coord.core.attachments.queries import needs_pointers
@@ -38,15 +38,12 @@ _PLAIN_KEYS: Final = 1
 _HINTS: Final = 2
 _POINTERS: Final = 3
 _STRICT: Final = 4
-_STRICT_HINT: Final = ";!strict;"  # see `agentnode.replay.strict.records`
 _PATHS: Final = 5
 _PATH_KEY: Final = "about the workspace: directory "  # see `agentnode.replay.journal.lease_paths`
 _STATE_KEY: Final = "about the tool state: "  # see `coord.integrations.recorded_state`
-_CHATS_KEY: Final = ": gemini chats 0\x1f"  # see `agentnode.replay.journal.history`
+_CHATS_KEY: Final = f": gemini chats 0{HINT_MARK}"  # see `agentnode.replay.journal.history`
 _PAUSED_GRAPHS: Final = 6
 _GRAPH_KEY: Final = "about the paused graph: "  # see `coord.integrations.langgraph.run`
-_HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.journal.slots`
-_SDK_CALL: Final = re.compile("\x1f[a-z]*;[0-9]*;(step|effect|wait);")  # likewise
 _NEWEST: Final = _PAUSED_GRAPHS
 
 # In stored tasks, this means that the node could not tell which kind of worker wrote the journal.
@@ -153,9 +150,9 @@ def _key_format(state: State, task: Task) -> int:
     if any(key in keys for key in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)):
         return _PATHS
     marks = (one.marks for one in journal_of(state).entries.of(task.serial))
-    if _STRICT_HINT in keys or any(_STRICT_HINT in one for one in marks):
+    if STRICT_FIELD in keys or any(STRICT_FIELD in one for one in marks):
         return _STRICT
-    return _HINTS if _HINT.search(keys) else _PLAIN_KEYS
+    return _HINTS if ANY_HINT.search(keys) else _PLAIN_KEYS
 
 
 def _is_begun(state: State, task: Task) -> bool:
@@ -168,7 +165,7 @@ def _is_begun(state: State, task: Task) -> bool:
 def _is_from_sdk(state: State, task: Task) -> bool:
     """Return whether a journal shows that the Python SDK has written it."""
     entries = journal_of(state).entries.of(task.serial)
-    return any(one.marks for one in entries) or bool(_SDK_CALL.search(_keys_of(state, task)))
+    return any(one.marks for one in entries) or bool(SDK_CALL_HINT.search(_keys_of(state, task)))
 
 
 def _keys_of(state: State, task: Task) -> str:
