@@ -48,7 +48,7 @@ from agentnode.replay.strict.state_changes import parts_of
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
-from coord.client.journal_types import ASIDE_KEY
+from coord.common.journal_keys import ASIDE_KEY
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:

@@ -29,17 +29,17 @@ from agentnode.replay.journal.marks import checkpoint_mark
 from agentnode.replay.journal.store import Written
 from coord.client import Delivery
 from coord.client.durations import Duration
-from coord.client.journal_types import HINT_MARK
 from coord.client.topics.convert import ack_of
 from coord.client.topics.deliveries import Deliveries, Source
 from coord.client.topics.topics import Topics
+from coord.common.journal_keys import FETCH
 from coord.common.records import dataclass
 from coord.pb import topic_pb2 as pb
 
 # What one turn records at most. The cluster does not count it toward the journal's usual limits.
 _MAX_ENTRIES: Final = 19_000
 _MAX_BYTES: Final = 512 * 2**20
-_STOPPED: Final = f"later fetches are not recorded{HINT_MARK}fetch;"
+_STOPPED: Final = f"later fetches are not recorded{FETCH}"
 
 
 def topics_of(run: Run, topics: Topics) -> Topics:
@@ -220,7 +220,7 @@ class _ReplayedDeliveries(Deliveries):
 
 def _key(source: Source, number: int) -> str:
     """The hint tells the entry from a step, which an operator's rerun would discard."""
-    return f"fetch {number} from {source.topic} for {source.subscription}{HINT_MARK}fetch;"
+    return f"fetch {number} from {source.topic} for {source.subscription}{FETCH}"
 
 
 def _encode(replaces: bool, deliveries: list[Delivery]) -> bytes:

@@ -48,7 +48,7 @@ from agentnode.replay.journal.arguments import target_mark
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.slots import Note, Slot
 from coord.client import Published, TaskFailedError
-from coord.client.journal_types import UNOBSERVED_KEY, JournalCall
+from coord.client.journal_types import JournalCall
 from coord.client.mailboxes.calls import MessageCalls
 from coord.client.mailboxes.types import (
     FAILED_REPLY_SIGNAL,
@@ -61,6 +61,7 @@ from coord.client.mailboxes.types import (
     request_id_in,
 )
 from coord.client.topics.repeats import send_or_repeat
+from coord.common.journal_keys import UNOBSERVED_KEY
 from coord.common.records import dataclass
 from coord.common.tracing.baggage import BAGGAGE_HEADER
 

@@ -18,8 +18,8 @@ from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.charging import warn_uncounted
 from agentnode.replay.execution.scope import current_step
-from coord.client.journal_types import split_key
 from coord.common import clock
+from coord.common.journal_keys import split_key
 
 # The cluster's bounds. A call beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256

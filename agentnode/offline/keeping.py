@@ -11,10 +11,10 @@ from agentnode.handler.registry import Registry
 from agentnode.offline.preview import Preview, preview
 from agentnode.replay.choosing import shows_strict_rules
 from coord.client import Client, CoordError, RunChange
-from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
 from coord.client.runs.recordings import Recording
 from coord.client.tasks.parked import for_each
 from coord.client.tasks.resolving import Foreseen, change_in, foreseen, keep_in_advance
+from coord.common.journal_keys import PARKED_KEY, RESOLVED_KEY, split_key
 
 _MAX_CHANGES: Final = 16  # of one run
 

@@ -18,7 +18,7 @@ from agentnode.handler.registry import Handler
 from agentnode.replay.calls.tries import waits_out_outages
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import aside_key
-from coord.client.journal_types import ASIDE_KEY
+from coord.common.journal_keys import ASIDE_KEY
 
 _SUBJECT: Final = "the model provider"
 

@@ -28,9 +28,9 @@ from agentnode.replay.choosing import rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import wait_of
 from coord.client import Client
-from coord.client.journal_types import split_key
 from coord.client.tasks.emitted import encode
 from coord.common import clock
+from coord.common.journal_keys import split_key
 from coord.pb.workflow_pb2 import WorkflowPart
 
 _T = TypeVar("_T")

@@ -1,6 +1,5 @@
 """Types for task journals."""
 
-# ruff: noqa: PLC0414 - workers import the keys from here
 from __future__ import annotations
 
 import json
@@ -11,18 +10,11 @@ from typing import Any, Final, NamedTuple
 from coord.client import legacy_notes
 from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
-from coord.common.journal_keys import ASIDE_KEY as ASIDE_KEY
-from coord.common.journal_keys import CHILD_FOLLOW_UP as CHILD_FOLLOW_UP
-from coord.common.journal_keys import HINT_MARK as HINT_MARK
-from coord.common.journal_keys import OBSERVED_FAILURE_HINT as OBSERVED_FAILURE_HINT
-from coord.common.journal_keys import OBSERVED_HINT as OBSERVED_HINT
-from coord.common.journal_keys import OUTPUT_KEY as OUTPUT_KEY
-from coord.common.journal_keys import PARKED_KEY as PARKED_KEY
-from coord.common.journal_keys import RESOLVED_KEY as RESOLVED_KEY
-from coord.common.journal_keys import STRICT_HINT as STRICT_HINT
-from coord.common.journal_keys import UNLOCKED_HINT as UNLOCKED_HINT
-from coord.common.journal_keys import UNOBSERVED_KEY as UNOBSERVED_KEY
-from coord.common.journal_keys import split_key as split_key
+from coord.common.journal_keys import (
+    ASIDE_KEY,
+    HINT_MARK,
+    OBSERVED_HINT,
+)
 
 ACTED_ON: Final = "acted on "
 """In a list of dropped failures, this precedes the ID of a child that a retry leaves failed."""

@@ -8,7 +8,7 @@ from agentnode.replay.default import marking
 from agentnode.replay.journal.marks import Hints
 from agentnode.replay.journal.slots import Address, Note
 from coord.client.journal import Journal
-from coord.client.journal_types import HINT_MARK
+from coord.common.journal_keys import HINT_MARK
 from tests.edit_search.search import Search, programs
 from tests.edit_search.source import remove_files
 

@@ -8,7 +8,7 @@ import pytest
 
 from agentnode import Agent, Context
 from coord.client import Client, TaskState
-from coord.client.journal_types import HINT_MARK
+from coord.common.journal_keys import HINT_MARK
 from coord.pb import task_pb2
 from coord.security.channels import aio_channel
 from coord.testing import LocalCluster

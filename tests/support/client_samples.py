@@ -33,9 +33,10 @@ from coord.client import (
     TaskSpec,
     TaskState,
 )
-from coord.client.journal_types import PARKED_KEY, JournalCall
+from coord.client.journal_types import JournalCall
 from coord.client.sync import client as sync
 from coord.client.tasks.approvals import ApprovalCalls
+from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED
 from coord.node.node import Node
 

@@ -15,7 +15,7 @@ from agentnode.base.ports import (
     JournalState,
     JournalWrite,
 )
-from coord.client.journal_types import split_key
+from coord.common.journal_keys import split_key
 
 STEP, BEGUN = JournalState.STEP, JournalState.EFFECT_BEGUN
 DONE, NOT_DONE = JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE

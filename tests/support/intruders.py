@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import grpc
 from google.protobuf.message_factory import GetMessageClass
 
-from coord.client.journal_types import PARKED_KEY
+from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED
 from coord.core.journal.state import EntryState
 from tests.support.rpc import refused

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from coord.client import ClaimedTask, Client
-from coord.client.journal_types import PARKED_KEY
+from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED
 
 REASON = "write has other <b>arguments</b>"

@@ -54,11 +54,12 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import CHILD, Call, Kind
 from agentnode.replay.journal.slots import Recorded, Slot
 from agentnode.replay.journal.store import insist
-from coord.client.journal_types import HINT_MARK, RESOLVED_KEY, UNLOCKED_HINT, JournalCall
+from coord.client.journal_types import JournalCall
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
 from coord.common.advice import cited
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import HINT_MARK, RESOLVED_KEY, UNLOCKED_HINT
 from coord.common.released_messages import LOST_LOCK
 
 _REPLAY_S: Final = 5.0  # the time for the handler's thread to replay the rest of a block

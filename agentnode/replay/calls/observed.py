@@ -17,7 +17,7 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.inputs.capture import Describe
 from agentnode.replay.journal.inputs.plain import plain_copy
 from agentnode.replay.journal.inputs.recorder import Captured
-from coord.client.journal_types import HINT_MARK, OBSERVED_FAILURE_HINT, OBSERVED_HINT
+from coord.common.journal_keys import HINT_MARK, OBSERVED_FAILURE_HINT, OBSERVED_HINT
 
 _MAX_CALLS: Final = 5_000  # in one journal
 _MAX_BYTES: Final = 16 << 20  # of their outcomes

@@ -8,7 +8,7 @@ from typing import Final
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.history import PATCH_HINT
-from coord.client.journal_types import HINT_MARK
+from coord.common.journal_keys import HINT_MARK
 
 _MAX_NAME_CHARS: Final = 200
 

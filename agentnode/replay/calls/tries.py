@@ -35,9 +35,9 @@ from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import BACKOFF_KEY, aside_key
 from agentnode.replay.journal.marks import Hints, digest
 from agentnode.replay.journal.slots import Address, Slot
-from coord.client.journal_types import RESOLVED_KEY
 from coord.client.shielding import shielded
 from coord.common import clock
+from coord.common.journal_keys import RESOLVED_KEY
 
 _SHORT_MS: Final = 1_500  # a shorter backoff is cheaper than the replay after a suspension
 _KEEPS_FILES_MS: Final = 75_000  # a minute and its jitter

@@ -16,7 +16,7 @@ from agentnode.replay.execution.escaping import child_in
 from agentnode.replay.journal.history import DROP_KEY, History
 from agentnode.replay.journal.slots import Note, address_in
 from agentnode.replay.journal.store import Journal
-from coord.client.journal_types import CHILD_FOLLOW_UP
+from coord.common.journal_keys import CHILD_FOLLOW_UP
 
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
 

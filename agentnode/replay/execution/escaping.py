@@ -40,7 +40,7 @@ from agentnode.replay.journal.call import CHILD, Call
 from agentnode.replay.journal.history import History, drop_entry
 from agentnode.replay.journal.slots import Note, Slot
 from agentnode.replay.journal.store import Journal
-from coord.client.journal_types import CHILD_FOLLOW_UP
+from coord.common.journal_keys import CHILD_FOLLOW_UP
 
 _CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 _FAILURE: Final = re.compile(r"child (\S+) outcome \d+ \(failed\)\x1f")

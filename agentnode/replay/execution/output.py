@@ -41,10 +41,10 @@ from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.marks import digest
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.journal.store import insist
-from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, OUTPUT_KEY
 from coord.client.serializer.surrogates import well_formed
 from coord.client.tasks.emitted import CHUNK_BYTES, KEPT_BYTES, Encoded, encode
 from coord.common import clock
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, OUTPUT_KEY
 from coord.pb import output_pb2 as pb
 
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024

@@ -58,10 +58,11 @@ from agentnode.replay.journal.project_paths import ProjectPaths, project_paths
 from agentnode.replay.journal.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.journal.slots import Note, Slot
 from agentnode.replay.journal.store import Journal, Written, insist
-from coord.client.journal_types import JournalCall, is_discarded, split_key
+from coord.client.journal_types import JournalCall, is_discarded
 from coord.client.primitives.observers import Acquired
 from coord.common import clock
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import split_key
 
 PARKED: Final = "code that can continue it"  # what a parked run waits for
 _UNTRACKED: Final = contextlib.nullcontext()

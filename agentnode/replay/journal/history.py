@@ -13,8 +13,9 @@ from agentnode.base.ports import Handover, JournalEntry, JournalState, JournalWr
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.marks import digest
 from agentnode.replay.journal.slots import Address, Note, Recorded, Slot, address_in
-from coord.client.journal_types import (
-    ACTED_ON,
+from coord.client.journal_types import ACTED_ON, is_aside, summary_of
+from coord.common import journal_keys
+from coord.common.journal_keys import (
     ASIDE_KEY,
     HINT_MARK,
     OBSERVED_HINT,
@@ -22,10 +23,7 @@ from coord.client.journal_types import (
     RESOLVED_KEY,
     UNLOCKED_HINT,
     UNOBSERVED_KEY,
-    is_aside,
-    summary_of,
 )
-from coord.common import journal_keys
 
 PATH_KEY: Final = f"path{HINT_MARK}path;"
 KEY_READ: Final = journal_keys.KEY_READ

@@ -24,8 +24,8 @@ from agentnode.base.ports import ClaimedTask, JournalEntry, JournalState, Journa
 from agentnode.errors import PermanentError
 from agentnode.interpreter.stack import calling_module
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths, spelled_in
-from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 from coord.common.findings import Move
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 BASE_VARIABLE: Final = "AGENTNODE_WORKSPACE_DIR"
 MARK: Final = "coord-ws-"

@@ -12,7 +12,8 @@ from contextvars import ContextVar
 from typing import ClassVar, Final
 
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
-from coord.client.journal_types import ASIDE_KEY, HINT_MARK, OBSERVED_HINT, is_aside
+from coord.client.journal_types import is_aside
+from coord.common.journal_keys import ASIDE_KEY, HINT_MARK, OBSERVED_HINT
 
 _KEY: Final = f"{ASIDE_KEY}the project: folder "
 

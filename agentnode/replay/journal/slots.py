@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.marks import SEPARATOR, Hints, digest, marks_in
-from coord.client.journal_types import HINT_MARK
+from coord.common.journal_keys import HINT_MARK
 
 _MAX_IDENTITY_CHARS: Final = 180  # leaves space for the hints, even in four-byte characters
 

@@ -22,8 +22,8 @@ from agentnode.base.quota import is_cluster_full, pause_for_room
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.journal.inputs.recorder import Recorder
 from agentnode.replay.journal.slots import Recorded
-from coord.client.journal_types import split_key
 from coord.client.transport.preconditions import PreconditionError, journal_precondition
+from coord.common.journal_keys import split_key
 
 _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500

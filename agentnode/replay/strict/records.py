@@ -26,7 +26,7 @@ from agentnode.replay.journal.history import Aside, History, aside_key
 from agentnode.replay.journal.marks import Hints, hints_in, marks_in, scope_mark
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
 from agentnode.replay.strict.judge import Notes, Record, Standing
-from coord.client.journal_types import (
+from coord.common.journal_keys import (
     ASIDE_KEY,
     CHILD_FOLLOW_UP,
     PARKED_KEY,

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from coord.client.journal_types import HINT_MARK, OBSERVED_FAILURE_HINT, OBSERVED_HINT
 from coord.client.runs.inputs import MAX_STORED_BYTES
+from coord.common.journal_keys import HINT_MARK, OBSERVED_FAILURE_HINT, OBSERVED_HINT
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import ref_of

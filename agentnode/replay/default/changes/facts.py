@@ -20,7 +20,7 @@ from agentnode.replay.journal.call import APPROVAL, CHILD, Call, Kind, is_decisi
 from agentnode.replay.journal.history import Aside, History
 from agentnode.replay.journal.marks import PAID, Hints, Marks, hints_in, marks_in, scope_mark
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in, function_of, shortened
-from coord.client.journal_types import split_key
+from coord.common.journal_keys import split_key
 
 _CLUSTER_SIGNALS: Final = ("$task:", "$workflow:", "$mailbox:", "$reply:", "$board:", "$lock:")
 # The calls that follow up on a child, a request, an approval, a lock or a watch.

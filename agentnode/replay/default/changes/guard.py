@@ -37,8 +37,8 @@ from agentnode.replay.journal.call import Call, Kind, is_decision
 from agentnode.replay.journal.history import PATH_KEY, Aside
 from agentnode.replay.journal.marks import checkpoint_mark
 from agentnode.replay.journal.slots import Slot
-from coord.client.journal_types import PARKED_KEY
 from coord.common import clock
+from coord.common.journal_keys import PARKED_KEY
 
 _ANSWERED: Final = (
     "the retry repeats {call}, although the handler has answered its failure with {effect}. If that"

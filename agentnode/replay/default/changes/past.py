@@ -44,7 +44,7 @@ from agentnode.replay.journal.marks import (
     marks_in,
 )
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in, shortened
-from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY
+from coord.common.journal_keys import PARKED_KEY, RESOLVED_KEY
 
 UNNAMED_WAIT: Final = ""  # stands for a pending wait that neither the journal nor the claim names
 _FORK_LABEL: Final = "forked_from"

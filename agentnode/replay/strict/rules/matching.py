@@ -52,8 +52,8 @@ from agentnode.replay.strict.rules.failures import StrictFailures
 from agentnode.replay.strict.rules.parking import StrictParking
 from agentnode.replay.strict.rules.threads import ThreadChecks
 from agentnode.replay.strict.sharing import Sharing
-from coord.client.journal_types import STRICT_HINT
 from coord.client.serializer.readers import on_iterable
+from coord.common.journal_keys import STRICT_HINT
 
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome

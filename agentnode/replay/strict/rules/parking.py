@@ -22,8 +22,8 @@ from agentnode.replay.strict.judge import Difference, Record
 from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import Past, Remark, Stored, is_follow_up
 from agentnode.replay.strict.revoking import Revocations
-from coord.client.journal_types import PARKED_KEY
 from coord.common.causes import ReturnCause
+from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import HANDLER_RAISES
 
 _MAX_STALLS: Final = 6  # for one record, after which the run parks
