@@ -14,7 +14,7 @@ from itertools import starmap
 from typing import Final, NamedTuple
 
 from agentnode.handler.nondeterminism.rejections import rejections_in
-from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Registry
 from agentnode.interpreter.functions import place_of
 from agentnode.offline.in_release import Finding, Request, check_in_release
@@ -138,7 +138,6 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.fallbacks = Fallbacks(self.client, self.registry, self.entry)
-        self.report.warnings += nondeterminism_warnings(self.registry)
         await self._check_strict_rules()
         is_moving = await self._check_owners()
         total = await self._count(is_moving=is_moving)
@@ -208,6 +207,9 @@ class Check:
 
     async def _check_strict_rules(self) -> None:
         report, is_strict = self.report, self.registry._strict
+        for found in map(findings_in, self.registry):
+            (report.errors if is_strict else report.warnings).extend(found.mistakes)
+            report.warnings += found.warnings
         for one in (
             rejections_in(self.registry) if is_strict or self.registry._is_default_agent else ()
         ):

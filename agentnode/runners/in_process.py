@@ -39,10 +39,11 @@ from agentnode.base.outcome import (
 from agentnode.base.scripts import note_applications
 from agentnode.base.spending import metered_budgets
 from agentnode.base.work.activity import current_activity, current_work
-from agentnode.errors import PayloadMismatchError, TaskRestarting
+from agentnode.errors import PayloadMismatchError, ReplayError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import checking_requests, set_current_context
 from agentnode.handler.messages import settle_messages
+from agentnode.handler.nondeterminism.scan import scan
 from agentnode.handler.parenthood import as_parent
 from agentnode.handler.registry import (
     Arguments,
@@ -152,6 +153,10 @@ class RegistryRunner:
             run = await _new_run(handler, held, services)
         except Exception as error:
             return from_exception(error, ())
+        if handler.name not in (mistakes := self._registry._mistakes):
+            scan(self._registry, handler)
+        if mistakes[handler.name] and _is_new(run):
+            return from_exception(ReplayError("\n".join(mistakes[handler.name])), ())
         outcome = await run_handler(handler, run)
         if (
             isinstance(outcome, Failed)
@@ -163,6 +168,12 @@ class RegistryRunner:
             code = _fingerprint(self._registry, self._registry._revision)
             return Unhandled(outcome.reason, code, outcome.cause)
         return outcome
+
+
+def _is_new(run: Run) -> bool:
+    """A run that has made a durable call continues, because failing it would abandon its work."""
+    left = run.held.claim.handover
+    return not run.is_spared and (left is None or not (left.journal_length or left.wait_key))
 
 
 def _metered_budgets(handler: Handler) -> tuple[str, ...]:

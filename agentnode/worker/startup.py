@@ -9,7 +9,7 @@ from typing import Final
 
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
-from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode.handler.nondeterminism.scan import scan
 from agentnode.handler.registry import Registry
 from coord.client import Client
 from coord.client.transport.retry import Deadline
@@ -68,11 +68,13 @@ def keeps_waiting(client: object, last_error: CoordError | None) -> bool:
 
 
 def warn_of_nondeterminism(registry: Registry | None) -> None:
-    """Log the handlers that read the clock or a random source outside their steps."""
-    for text in (
-        nondeterminism_warnings(registry, with_variables=True) if registry is not None else ()
-    ):
-        _warn_once(text)
+    """Scan the handlers before their first tasks, and log the findings. A mistake must not stop
+    the worker, which has other handlers and runs in flight."""
+    if registry is not None:
+        for handler in registry:
+            found = scan(registry, handler)
+            for text in (*found.mistakes, *found.warnings):
+                _warn_once(text)
 
 
 def recommend_strict_rules(registry: Registry | None) -> None:

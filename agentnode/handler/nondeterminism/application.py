@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import ast
+import contextlib
 import functools
 import inspect
+import linecache
+import re
 import sysconfig
 from types import FunctionType, MethodType
 from typing import Final
@@ -22,7 +25,11 @@ DURABLE: Final = frozenset(
         *("receive", "receive_message", "receive_batch", "request"),
     }
 )
+DISMISSAL: Final = "# agentnode: ignore"
+_DISMISSAL: Final = re.compile(r"#\s*agentnode:\s*ignore\b")
+_BOARDS: Final = ("named", "of_workflow")  # these select a board
 _MAX_WRAPPERS: Final = 16
+_CACHE: Final = type(functools.cache(len))
 
 
 class Application:
@@ -57,6 +64,22 @@ class Application:
                 called = wrapped if is_plain else member(called, "__call__")
         return None
 
+    def helper_of(self, called: object) -> Function | None:
+        """Return the user's function that a call is certain to run, with the call's arguments and
+        outside a step. A library's decorator may make it a step, and a subclass may override it."""
+        if type(called) is Function:
+            return None if getattr(called.node, "decorator_list", None) else called
+        function = called
+        if type(called) is MethodType:
+            function, owner = called.__func__, called.__self__
+            if type(owner) is Instance and not owner.made_by and type.__subclasses__(owner.of):
+                return None
+        if type(function) is FunctionType:
+            is_known = self._is_users(function) or globals_of(function) is vars(contextlib)
+        else:
+            is_known = type(function) is _CACHE or issubclass(type(function), type)
+        return self.source_of(called) if is_known else None
+
     def _is_users(self, function: FunctionType) -> bool:
         package = str(globals_of(function).get("__name__")).partition(".")[0]
         if package in ("agentnode", "coord"):
@@ -78,3 +101,27 @@ def is_passed_to_step(call: ast.Call, parents: dict[ast.AST, ast.AST]) -> bool:
         case ast.Call(func=ast.Attribute(attr="step" | "once")):
             return True
     return False
+
+
+def durable_method(function: Function, call: ast.Call) -> str:
+    """Return the name of the durable call that an expression makes, such as "step" or "board.set",
+    and "" for any other call."""
+    if not isinstance(call.func, ast.Attribute):
+        return ""
+    owner, name = call.func.value, call.func.attr
+    if function.resolve(owner) is CONTEXT:
+        return name if name in DURABLE or name in ("exec", "lock") else ""
+    if isinstance(owner, ast.Name) and len(values := function.assigned_to(owner.id)) == 1:
+        owner = values[0]
+    if isinstance(owner, ast.Call) and isinstance(owner.func, ast.Attribute):
+        owner = owner.func.value if owner.func.attr in _BOARDS else owner
+    match owner:
+        case ast.Attribute(attr="board") if function.resolve(owner.value) is CONTEXT:
+            return "" if name in _BOARDS else f"board.{name}"
+    return ""
+
+
+def is_dismissed(function: Function, first: int, last: int | None) -> bool:
+    """Return whether a comment on one of these lines dismisses a finding."""
+    lines = linecache.getlines(function.file, function.globals)[first - 1 : last or first]
+    return any(map(_DISMISSAL.search, lines))

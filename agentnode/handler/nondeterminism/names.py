@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import builtins
 import functools
 import inspect
 import itertools
@@ -49,6 +50,7 @@ class Function:
         ):
             self.bind(one.arg, CONTEXT if _is_context(one) else None if at else owner)
         self.nodes = list(_own_nodes(node))
+        self._nonlocals: set[str] = set()
         self._bind_variables()
 
     def bind(self, name: str, value: object) -> None:
@@ -62,6 +64,8 @@ class Function:
             found = (
                 made_by[0].resolve(given[one.arg], depth) if made_by and one.arg in given else None
             )
+            if found is not None and self._bindings[one.arg][0] is CONTEXT:
+                self._bindings[one.arg][0] = found  # other libraries have a `ctx` too
             if found is None and one.annotation is not None:
                 found = _instance_of(self.resolve(one.annotation, depth))
             if self._bindings[one.arg][0] is None:
@@ -78,8 +82,7 @@ class Function:
 
     def binder_of(self, name: str) -> Function | None:
         """Return the function whose variable a name is, if that is this one or encloses it."""
-        is_nonlocal = any(isinstance(one, ast.Nonlocal) and name in one.names for one in self.nodes)
-        if name in self._bindings and not is_nonlocal:
+        if name in self._bindings and name not in self._nonlocals:
             return self
         return self._outer.binder_of(name) if isinstance(self._outer, Function) else None
 
@@ -114,8 +117,16 @@ class Function:
                     self._bindings[node.id].append(values.get(node))
                 case ast.FunctionDef() | ast.AsyncFunctionDef():
                     self._bindings[node.name].append(node)
-                case ast.ClassDef():
-                    self._bindings[node.name].append(None)
+                case (
+                    ast.ClassDef(name=name)
+                    | ast.ExceptHandler(name=str(name))
+                    | ast.MatchAs(name=str(name))
+                    | ast.MatchStar(name=str(name))
+                    | ast.MatchMapping(rest=str(name))
+                ):
+                    self._bindings[name].append(None)
+                case ast.Nonlocal():
+                    self._nonlocals.update(node.names)
                 case ast.Import():
                     for one in node.names:
                         name = one.name if one.asname else one.name.partition(".")[0]
@@ -145,6 +156,15 @@ class Function:
                     return CONTEXT
                 return Instance(called, (self, node)) if issubclass(type(called), type) else None  # type: ignore[arg-type]
         return None
+
+    def resolve_callee(self, node: ast.expr) -> object:
+        """Return the same as `resolve`, or the builtin that a name refers to."""
+        match node:
+            case ast.Name(id=name) if not (
+                name in self.globals or self.binder_of(name) or self.captures(name)
+            ):
+                return getattr(builtins, name, None)
+        return self.resolve(node)
 
     def _look_up(self, name: str, depth: int) -> object:
         if name in self._bindings:

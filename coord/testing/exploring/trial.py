@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from agentnode.base.outcome import Unhandled
-from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Registry
 from coord.client import Client, CoordError, Task, TaskState, WorkflowState
 from coord.testing.cluster import LocalCluster
@@ -222,7 +222,7 @@ async def _verdict(
             # By its code, because a scenario may declare its handlers again in each run.
             key = handler.name, getattr(handler.function, "__code__", None)
             if key not in setup.scans:
-                setup.scans[key] = nondeterminism_warnings(cast(Any, [handler]))
+                setup.scans[key] = [text for texts in findings_in(handler) for text in texts]
             problems += [f"unsafe code: {text}" for text in setup.scans[key]]
         problems += [f"unsafe code: {text}" for text in injector.unsafe]
     if error is None and problems:

@@ -1,4 +1,4 @@
-"""The warning about handlers that read the clock or a random source outside their steps."""
+"""The scan for clock and random values that a replay needs, and for durable calls in `finally`."""
 
 from __future__ import annotations
 
@@ -13,26 +13,34 @@ from types import CodeType, FunctionType
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Registry
-from agentnode.handler.nondeterminism.scan import nondeterminism_warnings
+from agentnode import Registry
+from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Handler
-from coord.testing import LocalCluster
 from tests.support.offline import checked
 from tests.support.pages import DOCS
+from tests.support.strict import claiming_as_last_release
 
 PRELUDE = """
-import asyncio, dataclasses, datetime as dt, functools, logging, os, random, secrets, time, uuid
+import asyncio, contextlib, dataclasses, datetime as dt, functools, json, logging, os, pathlib
+import random, secrets, time, uuid
+import pydantic
 from datetime import date, datetime
 from time import time as clock
 from agentnode import Agent, Context, Registry, TaskContext, current_context
 
-agent, log, dice, utc_now = Agent(), logging.getLogger(), random.Random(), datetime.now
+log, dice, utc_now = logging.getLogger(), random.Random(), datetime.now
+agent, MODELS, CLIENTS, done = Agent(strict=True), ["small", "large"], [object(), object()], []
+
+def act(*args, **kwargs):
+    done.append(args)
 
 def stamp():
     return f"{date.today()}"  # in stamp
 
 def indirect(depth=0):
-    return indirect(depth - 1) if depth else stamp()
+    if depth:
+        indirect(depth - 1)
+    return stamp()
 
 async def fetch():
     return time.time()  # in fetch
@@ -50,9 +58,6 @@ def recorded():
 @functools.lru_cache
 def cached():
     return uuid.uuid4()  # in cached
-
-def report(ctx):
-    ctx.emit("working")
 
 async def pause(context):
     await context.sleep(1)
@@ -80,8 +85,69 @@ class Desk:
 
 @dataclasses.dataclass
 class Note:
-    def __post_init__(self):
-        self.at = time.time()  # in post_init
+    text: str
+    at: float
+
+class Receipt(pydantic.BaseModel):
+    number: str
+    total: int = 0
+
+class Clock:
+    def now(self):
+        return time.time()
+
+class RecordedClock(Clock):
+    def now(self):
+        return 0
+
+def read(source: Clock):
+    return source.now()
+
+def identify(given=None):
+    if given:
+        return given
+    return uuid.uuid4().hex
+
+def is_late(deadline):
+    if time.time() > deadline:  # in is_late
+        return True
+    return False
+
+def log_if_slow(began):
+    if time.time() - began < 5:
+        return
+    log.warning("slow")
+
+def scrub(record):
+    del record["at"]
+
+@contextlib.contextmanager
+def timed():
+    began = time.perf_counter()
+    try:
+        yield
+    finally:
+        log.info("took %s", time.perf_counter() - began)
+
+async def notify(ctx, text):
+    await ctx.step(act, text)  # in notify
+
+async def lease(ctx):
+    await ctx.on_exit(act)
+
+@contextlib.asynccontextmanager
+async def rented(ctx):
+    try:
+        yield
+    finally:
+        await ctx.step(act)  # in rented
+
+class Session:
+    def __init__(self, ctx):
+        self.ctx = ctx
+
+    async def __aenter__(self):
+        await self.ctx.on_exit(act)
 
 def annotated(one: Mailer):
     return one.day()
@@ -108,139 +174,333 @@ def load(tmp_path, monkeypatch):
     return module_of
 
 
-def app(body, last="await ctx.wait('go')"):
-    lines = textwrap.indent(f"{body}\n{last}", "    ")
-    return f"{PRELUDE}\n@agent.task()\nasync def job(ctx: Context):\n{lines}\n"
+def app(body):
+    lines = textwrap.indent(textwrap.dedent(body), "    ")
+    return f"{PRELUDE}\n@agent.task()\nasync def job(ctx: Context, order=None):\n{lines}\n"
 
 
-@pytest.mark.parametrize(
-    ("body", "marker", "remedy"),
-    [
-        *[
-            (f"x = {call}  # here", "here", remedy)
-            for remedy, calls in {
-                "`await ctx.now()`": "datetime.now() dt.datetime.utcnow() date.today() time.time()"
-                " clock() utc_now() time.strftime('%F') time.monotonic()",
-                "`await ctx.uuid()`": "uuid.uuid4().hex",
-                "`await ctx.random()`": "random.random() random.choice('ab') dice.random()"
-                " random.Random()",
-                "into a step, or use": "secrets.token_hex() secrets.randbits(8) os.urandom(4)",
-            }.items()
-            for call in calls.split()
-        ],
-        ("from uuid import uuid4 as new\nx = new()  # here", "here", "ctx.uuid()"),
-        ("import time as t\nread = t.time\nx = read()  # here", "here", "ctx.now()"),
-        ("await ctx.step(print, f'{date.today()}')  # here", "here", "ctx.now()"),
-        ("await ctx.sleep(random.randint(1, 9))  # here", "here", "ctx.random()"),
-        ("t = time.time()  # here\nprint(t)\nif t > 5: return", "here", "ctx.now()"),
-        ("def inner():\n    return clock()  # here\nx = inner()", "here", "ctx.now()"),
-        ("await ctx.step(print, indirect(2))", "in stamp", "ctx.now()"),
-        ("await asyncio.gather(fetch())", "in fetch", "ctx.now()"),
-        ("x = cached()", "in cached", "ctx.uuid()"),
-        ("x = mailer.subject()", "in day", "ctx.now()"),
-        ("x = Office(Mailer()).given.subject()", "in day", "ctx.now()"),
-        ("x = Office(None).own.subject()", "in day", "ctx.now()"),
-        ("x = Desk(unknown).mailer.subject()", "in day", "ctx.now()"),
-        ("x = annotated(unknown)", "in day", "ctx.now()"),
-        ("x = Note()", "in post_init", "ctx.now()"),
-        ("x = apply(int), apply(stamp)", "in stamp", "ctx.now()"),
-        ("x = await asyncio.to_thread(stamp)", "in stamp", "ctx.now()"),
-        ("x = sorted('ab', key=lambda _: random.random())  # here", "here", "ctx.random()"),
-        ("own = Mailer()\nx = own.subject()", "in day", "ctx.now()"),
+def findings_of(registry):
+    """A scan that crashes finds nothing, which must not count as a pass."""
+    with capture_logs() as logs:
+        found = [text for handler in registry for texts in findings_in(handler) for text in texts]
+    assert not logs
+    return found
+
+
+WAIT, STEP = "await ctx.wait('go')", "await ctx.step(act)"
+BEGAN = f"began = time.time()  # here\n{STEP}\n"
+
+
+def in_finally(cleanup, before=""):
+    return f"{before}\ntry:\n    {WAIT}\nfinally:\n{textwrap.indent(cleanup, '    ')}"
+
+
+CORRECT = {
+    "finished_at in the result": f"{STEP}\nreturn {{'finished_at': datetime.now().isoformat()}}",
+    "a fresh ID in the result": f"{WAIT}\nreturn Receipt(number=uuid.uuid4().hex)",
+    "a fresh branch of the result": f"{WAIT}\nif datetime.now().hour > 12: return 1\nreturn 2",
+    "a duration after the last call": f"{BEGAN}began = clock()\nreturn clock() - began",
+    "no durable call": "began = time.time()\nctx.emit(began)\nreturn time.time() - began",
+    "a duration for OpenTelemetry": f"{BEGAN}histogram.record(time.time() - began)\n{STEP}",
+    "an attribute of a span": f"{BEGAN}span.set_attribute('s', clock() - began)\nreturn span.id",
+    "a duration in a log": f"{BEGAN}log.info(f'{{time.time() - began:.1f}} s')\nreturn 'ok'",
+    "a branch that logs": f"{BEGAN}if clock() - began > 5: log.warning('slow')\n{STEP}\nreturn 1",
+    "a level for a log": f"{BEGAN}level = 30 if clock() - began > 5 else 20\nlog.log(level, '')",
+    "a helper that logs": f"{BEGAN}log_if_slow(began)\n{STEP}\nreturn 1",
+    "one result on both arms": f"{BEGAN}if clock() - began < 5: return 1\nlog.info('')\nreturn 1",
+    "a timing context manager": f"with timed():\n    found = {STEP}\nreturn found",
+    "a throttled log": f"""
+        last = time.monotonic()
+        for item in order:
+            {STEP}
+            if time.monotonic() - last < 5:
+                continue
+            log.info(item)
+            last = time.monotonic()
+        return 1""",
+    "a sampled trace": f"""
+        if random.random() < 0.01:
+            with tracer.span():
+                found = {STEP}
+        else:
+            found = {STEP}
+        return found""",
+    "a sampled trace that returns": f"""
+        if random.random() < 0.01:
+            with tracer.span():
+                return {STEP}
+        return {STEP}""",
+    "a test whether a timer is set": f"{BEGAN}if began and began is not None: {STEP}",
+    "a local wait with a deadline": f"""
+        deadline = time.monotonic() + 5
+        while not is_ready():
+            if time.monotonic() > deadline:
+                raise TimeoutError
+            await asyncio.sleep(0.1)
+        {STEP}""",
+    "a local wait that breaks": f"""
+        while True:
+            if is_ready() or time.monotonic() > 5:
+                break
+        {STEP}""",
+    "a seeded generator": "own = random.Random(1)\nawait ctx.step(act, own.random())",
+    "a generator seeded later": "r = random.Random()\nr.seed(1)\nawait ctx.step(act, r.random())",
+    "the seeded module": "random.seed(order)\nawait ctx.step(act, random.random())",
+    "recorded values": "random = await ctx.random()\nawait ctx.step(act, random.random())",
+    "jitter": f"{STEP}\nawait asyncio.sleep(random.uniform(0, 1))\n{STEP}",
+    "a wait's timeout": "await ctx.wait('go', timeout_ms=int(order - time.time()) * 1000)",
+    "a clock in a step": "await ctx.step(stamp)\nawait ctx.once(fetch, key='k')\nreturn 1",
+    "a clock as a step": f"began = await ctx.step(time.time)\n{WAIT}\nreturn began",
+    "a lambda as a step": f"x = await ctx.step(lambda: clock(), key='k')\n{WAIT}\nreturn x",
+    "a nested step": f"def own(): return stamp()\nx = await ctx.step(own)\n{WAIT}\nreturn x",
+    "a step in a thread": "await ctx.step(asyncio.to_thread, stamp)",
+    "a coroutine in a step": "await ctx.step(asyncio.wait_for, fetch(), 5, key='k')",
+    "a decorator that makes a step": "await ctx.step(act, await recorded(ctx))",
+    "a nested function with that decorator": """
+        @durable
+        def inner():
+            return time.time()
+        await ctx.step(act, await inner(ctx))""",
+    "a helper that makes a step": "await ctx.step(act, await in_step(ctx, stamp))",
+    "a reassigned name": "x = time.time()\nlog.info(x)\nx = 5\nawait ctx.step(act, x)",
+    "a name reassigned by a step": f"{BEGAN}began = await ctx.step(clock)\n{WAIT}\nreturn began",
+    "a name reassigned by a helper": """
+        x = time.time()
+        def reset():
+            nonlocal x
+            x = 0
+        reset()
+        await ctx.step(act, x)""",
+    "a shadowed module": "time = order\nawait ctx.step(act, time.time())",
+    "a module shadowed by a pattern": """
+        match order:
+            case {'dice': random}:
+                await ctx.step(act, random.random())""",
+    "a name shadowed by a loop": "x = time.time()\nfor x in order: await ctx.step(act, x)",
+    "a name shadowed by a comprehension": "x = clock()\n[await ctx.step(act, x) for x in order]",
+    "a name shadowed by a parameter": "x = clock()\nawait ctx.step(lambda x: x, 1, key='k')",
+    "a name shadowed by an exception": f"""
+        x = time.time()
+        try:
+            {STEP}
+        except ValueError as x:
+            await ctx.step(act, x)""",
+    "a fallback": "await ctx.step(act, order.id or uuid.uuid4(), identify(order.id))",
+    "a fallback in a branch": "if order is None: order = clock()\nawait ctx.step(act, order)",
+    "another item": "d = {'at': time.time(), 'n': 1}\nawait ctx.step(act, d['n'], len(d), list(d))",
+    "another field": f"note = Note('a', time.time())\n{WAIT}\nreturn note.text",
+    "another element": "at, n = time.time(), 1\nawait ctx.step(act, n)",
+    "a replaced item": "d = {'at': time.time()}\nd['at'] = 0\nawait ctx.step(act, d)",
+    "an item removed by an alias": "d = e = {'at': clock()}\ne.pop('at')\nawait ctx.step(act, d)",
+    "an item removed by a helper": "d = {'at': time.time()}\nscrub(d)\nawait ctx.step(act, d)",
+    "the time zone": "await ctx.step(act, datetime.now().astimezone().tzinfo)",
+    "a scratch file": """
+        path = pathlib.Path('/tmp') / uuid.uuid4().hex
+        await ctx.step(act, path.read_text(), path.parent)""",
+    "one of several clients": "await ctx.step(act, random.choice(CLIENTS))",
+    "a secret": "await ctx.step(act, pydantic.SecretStr(secrets.token_hex()))",
+    "a library's result": "await ctx.step(act, cache.get(order, now=time.time()))",
+    "an overridden method": "await ctx.step(act, read(unknown))",
+    "a shuffled fan-out": """
+        random.shuffle(order)
+        await asyncio.gather(*(ctx.step(act, one) for one in order))""",
+    "functions that do not vary": """
+        await ctx.step(act, uuid.uuid5(uuid.NAMESPACE_URL, 'a'), time.gmtime(0), mailer.unknown())
+        await ctx.step(act, secrets.compare_digest('a', 'b'), datetime(2030, 1, 1))""",
+    "a branch for old runs": f"""
+        if await ctx.patched('recorded time'):
+            {STEP}
+        else:
+            await ctx.step(act, time.time())""",
+    "a restart with the current time": f"{STEP}\nctx.restart(time.time())",
+    "another library's ctx": "def tell(ctx):\n    ctx.send(time.time())\ntell(mailer)",
+    "a dismissed read": f"x = time.time()  # agentnode: ignore\n{WAIT}\nreturn x",
+    "a dismissed use": f"x = time.time()\n{WAIT}\nreturn x  # agentnode: ignore",
+    "plain code in finally": in_finally("log.info('done')\nctx.emit('done')"),
+    "a read in finally": in_finally("log.info(await ctx.now())"),
+    "finally with a cleanup": in_finally(STEP, "await ctx.on_exit(act)"),
+    "finally with a helper's cleanup": in_finally(STEP, "await lease(ctx)"),
+    "finally with an object's cleanup": in_finally(STEP, "async with Session(ctx): pass"),
+    "finally with unknown code": in_finally(STEP, "await order.lease(ctx)"),
+    "finally that tests for a cancellation": in_finally(f"if not ctx.is_cancelled: {STEP}"),
+    "finally in a step": "def inner():\n    try: act()\n    finally: act()\nawait ctx.step(inner)",
+    "a dismissed call in finally": in_finally(f"{STEP}  # agentnode: ignore"),
+    "a dismissed helper in finally": in_finally("await notify(ctx, '')  # agentnode: ignore"),
+    "a dismissed finally": f"try:\n    {WAIT}\nfinally:  # agentnode: ignore\n    {STEP}",
+    "a compensation": f"try:\n    {WAIT}\nexcept ValueError:\n    {STEP}",
+}
+
+
+@pytest.mark.parametrize("name", CORRECT)
+def test_a_correct_handler_passes(load, name):
+    assert findings_of(load(app(CORRECT[name])).agent.registry) == []
+
+
+DATA, BRANCH, RESULT = "reaches ctx.step", "decides the branch", "decides the result"
+SKIPPED = "in a `finally` block"
+WRONG = [
+    *[
+        (f"await ctx.step(act, {call})  # here", "here", remedy)
+        for remedy, calls in {
+            "`await ctx.now()`": "datetime.now() dt.datetime.utcnow() date.today() time.time()"
+            " clock() utc_now() time.strftime('%F') time.monotonic() time.perf_counter()",
+            "`await ctx.uuid()`": "uuid.uuid4().hex[:8]",
+            "`await ctx.random()`": "random.random() random.choice('ab') dice.random()"
+            " random.Random() random.Random().random() random.choice(MODELS) random.choice(order)",
+            "into a step, or use": "secrets.token_hex() secrets.randbits(8) os.urandom(4)",
+        }.items()
+        for call in calls.split()
     ],
-)
-def test_a_read_is_reported_with_its_line_and_remedy(load, body, marker, remedy):
+    *[
+        (f"{body}  # here\nawait ctx.step(act, x)", "here", DATA)
+        for body in (
+            "from uuid import uuid4 as new\nx = new()",
+            "import time as t\nread = t.time\nx = read()",
+            "x = f'report-{date.today() - dt.timedelta(days=1)}'",
+            "x = 'at {}'.format(int(time.time()))",
+            "x = json.dumps({'at': time.time()})",
+            "x = {}\nx['at'] = time.time()",
+            "x = []\nfor _ in order: x.append(uuid.uuid4())",
+            "x = [uuid.uuid4() for _ in order]",
+            "x = Receipt(number=uuid.uuid4().hex).model_dump()",
+            "x = Note('a', time.time()).at",
+            "x, _ = time.time(), 1",
+            "x = order\nx.at = time.time()",
+            "x = 'a' if random.random() < 0.5 else 'b'",
+            "x = 'a'\nif random.random() < 0.5: x = 'b'",
+            "x = MODELS[random.randint(0, 1)]",
+            "x = functools.partial(act, time.time())",
+        )
+    ],
+    *[
+        (f"await ctx.step(act, {call})", marker, DATA)
+        for call, marker in {
+            "indirect()": "in stamp",
+            "apply(stamp)": "in stamp",
+            "await asyncio.to_thread(stamp)": "in stamp",
+            "await fetch()": "in fetch",
+            "cached()": "in cached",
+            "mailer.subject()": "in day",
+            "Office(Mailer()).given.subject()": "in day",
+            "Office(None).own.subject()": "in day",
+            "Desk(unknown).mailer.subject()": "in day",
+            "annotated(unknown)": "in day",
+        }.items()
+    ],
+    ("x = time.time()  # here\nawait ctx.step(lambda: x, key='k')", "here", DATA),
+    ("x = time.time()  # here\ndef inner(): act(x)\nawait ctx.step(inner)", "here", DATA),
+    ("await notify(ctx, time.time())  # here", "here", DATA),
+    ("random.shuffle(order)  # here\nfor x in order: await ctx.step(act, x)", "here", DATA),
+    ("await ctx.once(act, key=str(uuid.uuid4()))  # here", "here", "reaches ctx.once"),
+    ("await ctx.sleep(random.randint(1, 9))  # here", "here", "reaches ctx.sleep"),
+    ("await current_context().send('m', clock())  # here", "here", "reaches ctx.send"),
+    ("await ctx.board.named('b').set('k', clock())  # here", "here", "reaches ctx.board.set"),
+    (f"x = uuid.uuid4().hex  # here\n{WAIT}\nreturn x", "here", RESULT),
+    (f"{BEGAN}return {{'took': time.time() - began}}", "here", RESULT),
+    (f"{BEGAN}return 'in time' if time.time() < began + 5 else 'late'", "here", RESULT),
+    (f"{BEGAN}ctx.restart(began)", "here", RESULT),
+    ("x = clock()  # here\nawait pause(ctx)\nreturn x", "here", RESULT),
+    (
+        f"x = []\nfor _ in order:\n    {STEP}\n    x.append(clock())  # here\nreturn x",
+        "here",
+        RESULT,
+    ),
+    (f"{BEGAN}if time.time() > began + 5: return 'late'", "here", BRANCH),
+    (f"{BEGAN}if time.time() > began + 5: raise TimeoutError", "here", BRANCH),
+    (f"x = secrets.token_hex()  # here\nif {WAIT} == x: {STEP}", "here", BRANCH),
+    (f"if random.random() < 0.5: {STEP}  # here", "here", BRANCH),
+    (f"if datetime.now().hour < 9: return  # here\n{STEP}", "here", BRANCH),
+    (f"if not is_late(order): {STEP}", "in is_late", BRANCH),
+    (f"end = time.time() + 60  # here\nwhile time.time() < end: {STEP}", "here", BRANCH),
+    (f"while True:\n    {STEP}\n    if clock() > order: break  # here", "here", BRANCH),
+    (f"for _ in range(random.randint(1, 3)): {STEP}  # here", "here", BRANCH),
+    (in_finally(f"{STEP}  # here"), "here", SKIPPED),
+    (in_finally("if order: await ctx.send('m', 1)  # here"), "here", SKIPPED),
+    (in_finally("await ctx.board.set('k', 1)  # here"), "here", SKIPPED),
+    (in_finally("await asyncio.shield(ctx.call(act))  # here"), "here", SKIPPED),
+    (in_finally("await notify(ctx, 'done')", "await notify(ctx, 'began')"), "in notify", SKIPPED),
+    (f"async with rented(ctx): {WAIT}", "in rented", SKIPPED),
+]
+
+
+@pytest.mark.parametrize(("body", "marker", "expected"), WRONG)
+def test_a_wrong_handler_is_reported_with_its_line(load, body, marker, expected):
     module = load(source := app(body))
     line = source[: source.index(f"# {marker}")].count("\n") + 1
-    (warning,) = nondeterminism_warnings(module.agent.registry)
-    assert warning.startswith(f"{module.__file__}:{line}: handler 'job' calls ")
-    assert remedy in warning
-
-
-@pytest.mark.parametrize(
-    "body",
-    [
-        "await ctx.step(stamp)\nawait ctx.once(fetch, key='k')\nawait ctx.step(time.time)",
-        "await ctx.step(lambda: datetime.now())\nawait ctx.step(asyncio.to_thread, stamp)",
-        "async def inner():\n    return stamp()\nawait ctx.step(inner)",
-        "await ctx.step(asyncio.wait_for, fetch(), 5, key='k')",
-        "await recorded(ctx)",
-        "await in_step(ctx, stamp)\nawait ctx.step(Office(mailer).given.day)\nunknown.day()",
-        "random = await ctx.random()\nx = random.random(), (await ctx.now()).date()",
-        "own = random.Random(7)\nx = own.random(), own.choice('ab')",
-        "x = uuid.uuid5(uuid.NAMESPACE_URL, 'a'), datetime(2030, 1, 1), time.gmtime(0)",
-        "x = secrets.compare_digest('a', 'b'), mailer.unknown()",
-        "began = time.time()\ntook = time.time() - began\nlog.info(f'{took:.1f} s', stamp())",
-        "await asyncio.sleep(random.random())",
-    ],
-)
-def test_safe_code_is_not_reported(load, body):
-    assert nondeterminism_warnings(load(app(body)).agent.registry) == []
-
-
-@pytest.mark.parametrize(
-    ("last", "count"),
-    [
-        ("ctx.emit(x)", 0),
-        ("report(ctx)", 0),
-        ("await pause(ctx)", 1),
-        ("await ctx.board.set('k', x)", 1),
-        ("await current_context().sleep(1)", 1),
-        ("await asyncio.gather(*map(lambda n: ctx.step(print, n), x))", 1),
-    ],
-)
-def test_only_a_handler_with_durable_calls_is_reported(load, last, count):
-    module = load(app("x = [time.time(), random.random()]", last))
-    assert len(nondeterminism_warnings(module.agent.registry)) == count
+    (mistake,) = findings_in(*module.agent.registry).mistakes
+    assert mistake.startswith(f"{module.__file__}:{line}: handler 'job' calls ")
+    assert expected in mistake
 
 
 def test_a_plain_handler_of_a_registry(load):
     source = (
         "registry = Registry()\n@registry.task()\ndef job(payload, c):\n    c.send('m', clock())"
     )
-    (warning,) = nondeterminism_warnings(load(PRELUDE + source).registry)
-    assert "`ctx.now()`" in warning
+    (mistake,) = findings_of(load(PRELUDE + source).registry)
+    assert "`ctx.now()`" in mistake
 
 
-async def test_workers_warn_once_and_so_does_the_check(load):
-    module = load(app("x = time.time()\ny = uuid.uuid4()"))
-    async with LocalCluster() as cluster:
-        with capture_logs() as logs:
-            cluster.work(module.agent, workers=2)
-            await module.job.submit()
-            await cluster.advance(5)
-        (warning,) = [one["event"] for one in logs if one["log_level"] == "warning"]
-        assert re.search(r"calls time\.time\(\) .* applies to uuid\.uuid4\(\) at ", warning)
-        report = await checked(cluster.client, module.agent)
-        assert (report.warnings, report.is_safe) == ([warning], True)
+TICKET = f"{STEP}\nx = uuid.uuid4().hex\n{WAIT}\nreturn x"
 
 
-LEDGER: list[str] = []
-STOCK: dict[str, int] = {}
-TOTAL = 0
+@pytest.mark.parametrize(
+    ("body", "remedy"),
+    [(TICKET, "ctx.uuid()"), (in_finally(STEP, STEP), "ctx.on_exit .* `clean_up_after_ms`")],
+)
+async def test_a_mistake_fails_new_tasks_and_the_check_but_not_the_worker(
+    load, cluster, body, remedy
+):
+    module = load(app(body) + "@agent.task()\ndef other():\n    return 1")
+    with capture_logs() as logs:
+        cluster.work(module.agent, workers=2)
+        handle = await module.job.submit()
+        assert await (await module.other.submit()).result() == 1
+        await cluster.advance(5)
+    task = await cluster.client.tasks.get(handle.task_id)
+    assert (task.state.name, task.attempt, module.done) == ("DEAD", 1, [])
+    assert re.search(f"ReplayError: .*{remedy}", task.last_error)
+    report = await checked(cluster.client, module.agent)
+    (mistake,) = report.errors
+    assert mistake in task.last_error
+    assert [one["event"] for one in logs].count(mistake) == 1
+    assert not report.is_safe
 
 
-def restock():
-    global TOTAL  # noqa: PLW0603
-    TOTAL = STOCK["tea"] = 1
-    LEDGER.append("tea")
+async def finishes(cluster, handle):
+    await handle.signal("go", True)
+    await cluster.advance(5)
+    return (await handle.status()).name == "COMPLETED"
 
 
-async def test_a_worker_warns_of_globals_that_a_step_changes_and_its_handler_reads():
-    agent = Agent(strict=True)
+async def test_a_task_that_an_earlier_release_claims_is_spared(load, cluster):
+    module = load(app(TICKET))
+    with claiming_as_last_release():
+        cluster.work(module.agent)
+        assert await finishes(cluster, await module.job.submit())
 
-    @agent.task()
-    async def count(ctx: Context) -> int:
-        LEDGER.append("began")
-        await ctx.step(restock)
-        return STOCK["tea"] + TOTAL
 
-    async with LocalCluster() as cluster:
-        with capture_logs() as logs:
-            cluster.work(agent)
-            await (await count.submit()).result()
-    text = " ".join(one["event"] for one in logs)
-    assert sorted(re.findall(r"a step changes the variable '(\w+)'", text)) == ["STOCK", "TOTAL"]
+async def test_the_default_rules_only_warn(load, cluster):
+    module = load(app(TICKET).replace("strict=True", ""))
+    cluster.work(module.agent)
+    assert await finishes(cluster, await module.job.submit())
+    report = await checked(cluster.client, module.agent)
+    assert (len(report.warnings), report.is_safe) == (1, True)
+
+
+async def test_a_run_in_flight_survives_the_deploy_of_a_mistake(load, cluster):
+    before = load(app(WAIT))
+    worker = cluster.work(before.agent)
+    handle = await before.job.submit()
+    await cluster.advance(5)
+    await worker.stop()
+    cluster.work(load(app(in_finally(STEP))).agent)
+    assert await finishes(cluster, handle)
+
+
+async def test_a_dismissed_mistake_runs(load, cluster):
+    module = load(app(TICKET.replace(".hex", ".hex  # agentnode: ignore")))
+    cluster.work(module.agent)
+    assert await finishes(cluster, await module.job.submit())
 
 
 def handlers_in(source, path):
@@ -273,7 +533,7 @@ def parses(block):
 
 @pytest.mark.slow
 def test_the_examples_and_the_manual_are_clean(tmp_path):
-    programs = {"planted": app("x = stamp()")}
+    programs = {"planted": app(TICKET)}
     programs |= {one: one.read_text("utf-8") for one in (DOCS.parent / "examples").rglob("*.py")}
     for page in [DOCS.parent / "README.md", *DOCS.rglob("*.md")]:
         blocks = re.findall(r"^```python\n(.*?)^```$", page.read_text("utf-8"), re.S | re.M)
@@ -283,14 +543,16 @@ def test_the_examples_and_the_manual_are_clean(tmp_path):
         for at, (name, source) in enumerate(programs.items())
     }
     assert sum(map(len, registries.values())) > 50
-    found = {name: nondeterminism_warnings(one) for name, one in registries.items()}
+    found = {name: findings_of(one) for name, one in registries.items()}
     assert found.pop("planted")
     assert {name: warnings for name, warnings in found.items() if warnings} == {}
 
 
 def test_a_method_of_a_compiled_pattern_is_not_a_read(load):
-    module = load("import re\nWORD = re.compile('a')\n" + app("x = WORD.sub('b', 'a')"))
-    assert not nondeterminism_warnings(module.agent.registry)
+    module = load(
+        "import re\nWORD = re.compile('a')\n" + app("await ctx.send('m', WORD.sub('b', 'a'))")
+    )
+    assert not findings_of(module.agent.registry)
 
 
 RACE = """
@@ -301,7 +563,7 @@ other.cancel()
 
 
 def strict_app(body):
-    return app(f"event = asyncio.Event()\n{body}").replace("Agent()", "Agent(strict=True)")
+    return app(f"event = asyncio.Event()\n{body}\n{WAIT}")
 
 
 @pytest.mark.parametrize(
@@ -312,13 +574,13 @@ def strict_app(body):
     ],
 )
 def test_a_timeout_on_an_event_is_reported(load, body):
-    (warning,) = nondeterminism_warnings(load(strict_app(body)).agent.registry)
+    (warning,) = findings_of(load(strict_app(body)).agent.registry)
     assert "Race the wait against ctx.sleep" in warning
 
 
 async def test_the_race_that_the_warning_suggests_replays_without_waiting(load, cluster):
     module = load(strict_app(RACE))
-    assert not nondeterminism_warnings(module.agent.registry)
+    assert not findings_of(module.agent.registry)
     cluster.work(module.agent)
     handle = await module.job.submit()
     await cluster.advance(700)

@@ -1,0 +1,418 @@
+"""Follows clock and random values through expressions. `flow` does that for statements."""
+
+from __future__ import annotations
+
+import abc
+import ast
+import asyncio
+import functools
+from collections.abc import Iterable, Sequence
+from types import MethodType
+from typing import Final, NamedTuple
+
+from agentnode.handler.nondeterminism.application import (
+    Application,
+    durable_method,
+    is_dismissed,
+    is_passed_to_step,
+)
+from agentnode.handler.nondeterminism.names import CONTEXT, Function, arguments_of
+from agentnode.handler.nondeterminism.paths import Fork, Path, Variable
+from agentnode.handler.nondeterminism.sources import (
+    CHOICES,
+    DRAWS,
+    VIEWS,
+    fields_of,
+    is_adapter,
+    is_computation,
+    is_plain_collection,
+    is_serializer,
+    replacement_for,
+)
+from agentnode.handler.nondeterminism.varying import (
+    DATA,
+    UNKNOWN,
+    Read,
+    Value,
+    computed,
+    container,
+    earliest,
+    either,
+    holding,
+)
+
+# These pass their keywords to the user's function. For other durable calls, a limit is not data.
+_PASS_KEYWORDS: Final = ("step", "once", "call", "start", "on_exit")
+_LIMITS: Final = ("timeout_ms", "wait_ms", "quiet_ms", "max_wait_ms")
+_COPIES: Final = ("copy", "model_copy", "model_dump", "model_dump_json", "_asdict")
+
+
+class Use(NamedTuple):
+    """`effect` says what the value of a `read` does at a line of a file."""
+
+    read: Read
+    effect: str
+    place: str
+
+
+class _Arguments(NamedTuple):
+    by_position: list[Value]
+    by_name: dict[object, Value]
+
+    @property
+    def all(self) -> list[Value]:
+        return [*self.by_position, *self.by_name.values()]
+
+
+def is_literal(node: ast.AST | None) -> bool:
+    """Return whether an expression is a literal string, number or truth value."""
+    return isinstance(node, ast.Constant) and node.value is not None
+
+
+class Expressions(abc.ABC):
+    """Evaluates the expressions of the current `function` on the current `path`."""
+
+    def __init__(self, application: Application, entry: Function) -> None:
+        self.function, self.path = entry, Path()
+        self.uses: list[Use] = []
+        self.forks: list[Fork] = []
+        self._application = application
+        self._reads = 0
+        self._seeded: list[object] = []  # the shared generators that the handler has seeded
+
+    @abc.abstractmethod
+    def follow(self, function: Function, arguments: dict[str, Value]) -> Value:
+        """Return the result of calling one of the user's functions."""
+
+    def use(self, read: Read, function: Function, node: ast.stmt | ast.expr, effect: str) -> None:
+        """Report that a replay needs the value of a read."""
+        if not is_dismissed(function, node.lineno, node.lineno):
+            self.uses.append(Use(read, effect, f"{function.file}:{node.lineno}"))
+
+    def fork(self, node: ast.stmt | ast.expr, test: Value, arms: int) -> Fork | None:
+        """Return the fork for a branch, if its test varies."""
+        if test.read is None or not test.decides:
+            return None
+        actions = [set[str]() for _ in range(arms)]
+        self.forks.append(
+            Fork(self.function, node, test.read, self.path.is_stale(test.read), actions)
+        )
+        return self.forks[-1]
+
+    def conclude(self, node: ast.stmt | ast.expr, outcome: Value, source: str) -> None:
+        """Note that the handler ends. A fresh value is harmless here, because it is stored."""
+        if outcome.read is not None and self.path.is_stale(outcome.read):
+            self.use(outcome.read, self.function, node, "decides the result")
+        for fork, arm in self.path.arms:
+            if fork.is_stale:
+                fork.actions[arm].add(source)
+
+    def escape(self, values: Iterable[Value]) -> Value:
+        """Return the result of unknown code, which may also change the containers that it gets."""
+        for one in values:
+            self.path.forget(one)
+        return UNKNOWN
+
+    def is_for_new_runs(self, test: ast.expr) -> bool | None:
+        """Return the value that a test of `ctx.patched` has in a new run, and None for others."""
+        match test:
+            case ast.Await(value=inner):
+                return self.is_for_new_runs(inner)
+            case ast.UnaryOp(op=ast.Not(), operand=inner):
+                return None if (found := self.is_for_new_runs(inner)) is None else not found
+            case ast.Name() if len(values := self.function.assigned_to(test.id)) == 1:
+                return None if type(values[0]) is ast.Name else self.is_for_new_runs(values[0])
+            case ast.Call() if durable_method(self.function, test) == "patched":
+                return True
+        return None
+
+    # ---- variables
+
+    def assign(self, target: ast.expr, value: Value) -> None:
+        """Store a value in a variable, or in a part of one."""
+        match target:
+            case ast.Name() if variable := self._variable(target.id):
+                self.path.variables[variable] = value
+            case ast.Tuple(elts=targets) | ast.List(elts=targets):
+                is_exact = not any(isinstance(one, ast.Starred) for one in targets)
+                for at, one in enumerate(targets):
+                    self.assign(one, value.part(at) if is_exact else UNKNOWN)
+            case ast.Starred():
+                self.assign(target.value, UNKNOWN)
+            case ast.Attribute(value=owner) | ast.Subscript(value=owner):
+                whole, key = self.value_of(owner), _key_of(target)
+                self.path.forget(whole)
+                if key in (whole.parts or ()) or (key is not None and not isinstance(key, int)):
+                    self.assign(owner, whole.with_part(key, value))
+                else:  # it may replace any part
+                    self.assign(
+                        owner, DATA.with_part(object(), value) if whole.is_data else UNKNOWN
+                    )
+
+    def unbind(self, name: str | None) -> None:
+        """Note that a pattern or an `except` clause has assigned a variable."""
+        if name is not None:
+            self.assign(ast.Name(name), UNKNOWN)
+
+    def _variable(self, name: str) -> Variable | None:
+        binder = self.function.binder_of(name)
+        return binder and (binder.node, name)
+
+    def _look_up(self, node: ast.Name) -> Value:
+        variable = self._variable(node.id)
+        if variable in self.path.variables:
+            return self.path.variables[variable]
+        found = self.function.resolve(node)
+        if type(found) is Function:
+            return self._captured_by(found)
+        return DATA if is_plain_collection(found) else UNKNOWN
+
+    def _captured_by(self, inner: Function) -> Value:
+        """The variables that a step captures are part of its data."""
+        names = [one.id for one in inner.nodes if type(one) is ast.Name and inner.captures(one.id)]
+        binders = [(inner.binder_of(name), name) for name in names]
+        variables = [(binder.node, name) for binder, name in binders if binder]
+        return holding(self.path.variables.get(one, UNKNOWN) for one in variables)
+
+    # ---- expressions
+
+    def value_of(self, node: ast.expr) -> Value:
+        """Evaluate an expression, including the calls in it."""
+        match node:
+            case ast.Constant():
+                return DATA
+            case ast.Name():
+                return self._look_up(node)
+            case ast.Call():
+                return self._call(node)
+            case ast.Await(value=inner) | ast.FormattedValue(value=inner):
+                return self.value_of(inner)
+            case ast.NamedExpr():
+                self.assign(node.target, value := self.value_of(node.value))
+                return value
+            case ast.Lambda():
+                return self._captured_by(Function(node, self.function))
+        return self._operation(node)
+
+    def _operation(self, node: ast.expr) -> Value:
+        match node:
+            case ast.Attribute() | ast.Subscript():
+                return self._part(node)
+            case ast.IfExp():
+                return self._choice(node)
+            case ast.ListComp() | ast.SetComp() | ast.GeneratorExp() | ast.DictComp():
+                return self._comprehension(node)
+            case ast.Dict():
+                keys = [UNKNOWN if one is None else self.value_of(one) for one in node.keys]
+                parts: dict[object, Value] = {None: holding(keys) if earliest(keys) else DATA}
+                for key, one in zip(node.keys, node.values, strict=True):
+                    value = self.value_of(one)
+                    if key is None:  # it may replace any earlier item
+                        parts = {None: UNKNOWN}
+                    parts[key.value if isinstance(key, ast.Constant) else object()] = value
+                return container(parts)
+        children = [one for one in ast.iter_child_nodes(node) if isinstance(one, ast.expr)]
+        return _combined(node, [*map(self.value_of, children)])
+
+    def _part(self, node: ast.Attribute | ast.Subscript) -> Value:
+        whole = self.value_of(node.value)
+        if isinstance(node, ast.Attribute):
+            if whole.varies:
+                return Value(whole.read) if node.attr in VIEWS else UNKNOWN
+            is_data = is_plain_collection(self.function.resolve(node))
+            return DATA if is_data else whole.part(node.attr)
+        index = self.value_of(node.slice)
+        if whole.varies:
+            return Value(whole.read) if isinstance(node.slice, ast.Slice) else UNKNOWN
+        if index.varies and whole.is_data:
+            return Value(index.read)
+        if (key := _key_of(node)) in (whole.parts or ()) and key is not None:
+            return whole.part(key)
+        return whole.part(object()) if isinstance(node.slice, ast.Slice) else whole.element()
+
+    def _choice(self, node: ast.IfExp) -> Value:
+        test = self.value_of(node.test)
+        if (is_new := self.is_for_new_runs(node.test)) is not None:
+            return self.value_of(node.body if is_new else node.orelse)
+        fork, arms, values = self.fork(node, test, 2), self.path.arms, []
+        stale = [self.path.stale]
+        for index, arm in enumerate((node.body, node.orelse)):
+            self.path.arms, self.path.stale = arms | ({(fork, index)} if fork else set()), stale[0]
+            values.append(self.value_of(arm))
+            stale.append(self.path.stale)
+        self.path.arms, self.path.stale, self.path.has_ended = arms, max(stale), False
+        if fork and (is_literal(node.body) or is_literal(node.orelse)):
+            return Value(fork.read, decides=True)
+        return either(values)
+
+    def _comprehension(
+        self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp
+    ) -> Value:
+        outer = dict(self.path.variables)
+        for one in node.generators:
+            self.assign(one.target, self.value_of(one.iter).element())
+            for condition in one.ifs:
+                self.value_of(condition)
+        if isinstance(node, ast.DictComp):
+            result = holding([self.value_of(one) for one in (node.key, node.value) if one])
+        elif isinstance(node, ast.GeneratorExp) and not self._is_consumed(node):
+            result = UNKNOWN
+        else:
+            result = container({None: self.value_of(node.elt)})
+        for target in (name for one in node.generators for name in ast.walk(one.target)):
+            if isinstance(target, ast.Name) and (variable := self._variable(target.id)):
+                self.path.variables[variable] = outer.get(variable, UNKNOWN)
+        return result
+
+    def _is_consumed(self, generator: ast.GeneratorExp) -> bool:
+        return isinstance(self.function.parents[generator], ast.Call | ast.Starred)
+
+    # ---- calls
+
+    def _call(self, node: ast.Call) -> Value:
+        function, name = self.function, getattr(node.func, "attr", "")
+        owner = self.value_of(node.func.value) if isinstance(node.func, ast.Attribute) else UNKNOWN
+        given = _Arguments(
+            [*map(self.value_of, node.args)],
+            {one.arg or object(): self.value_of(one.value) for one in node.keywords},
+        )
+        if method := durable_method(function, node):
+            return self._durable_call(node, method, given)
+        if name == "restart" and function.resolve(node.func.value) is CONTEXT:  # type: ignore[attr-defined]
+            self.conclude(node, holding(given.all), ast.unparse(node))
+            self.path.has_ended = True
+            return UNKNOWN
+        called = function.resolve_callee(node.func)
+        if type(called) is MethodType and called.__name__ == "seed" and given.all:
+            self._seeded.append(called.__self__)
+        if replacement := replacement_for(called, len(given.all)):
+            return self._read(node, called, replacement, given)
+        if (
+            called is asyncio.to_thread
+            and node.args
+            and not is_passed_to_step(node, function.parents)
+        ):
+            inner = ast.copy_location(ast.Call(node.args[0], node.args[1:], node.keywords), node)
+            helper = self._application.helper_of(function.resolve(inner.func))
+            given = given._replace(by_position=given.by_position[1:])
+            return self._enter(helper, inner, given) if helper else self.escape(given.all)
+        if (fields := fields_of(called)) is not None:
+            known = fields if not any(type(one) is ast.Starred for one in node.args) else ()
+            parts: dict[object, Value] = dict(zip(known, given.by_position, strict=False))
+            named = {
+                key: one for key, one in given.by_name.items() if called is dict or key in fields
+            }
+            return container({None: DATA, **parts, **named})
+        if (helper := self._application.helper_of(called)) is not None:
+            is_deferred = isinstance(helper.node, ast.AsyncFunctionDef)
+            if is_deferred and is_passed_to_step(node, function.parents):
+                return UNKNOWN
+            return self._enter(helper, node, given)
+        return self._method(node, owner, given) or self._library_call(node, called, given)
+
+    def _durable_call(self, node: ast.Call, method: str, given: _Arguments) -> Value:
+        ignored = () if method in _PASS_KEYWORDS else _LIMITS
+        data = [*given.by_position, *(v for key, v in given.by_name.items() if key not in ignored)]
+        if (read := earliest(data)) is not None:
+            self.use(read, self.function, node, f"reaches ctx.{method}")
+        self._note_durable_call(node)
+        return DATA
+
+    def _note_durable_call(self, node: ast.Call) -> None:
+        self.path.stale = self._reads
+        for fork, arm in self.path.arms:
+            fork.actions[arm].add(ast.unparse(node))
+
+    def _read(self, node: ast.Call, called: object, replacement: str, given: _Arguments) -> Value:
+        is_seeded = any(getattr(called, "__self__", None) is one for one in self._seeded)
+        if is_seeded or is_dismissed(self.function, node.lineno, node.end_lineno):
+            return UNKNOWN
+        read = Read(self._reads, self.function, node, replacement)
+        self._reads += 1
+        return self._drawn(node, getattr(called, "__name__", ""), read, given)
+
+    def _drawn(self, node: ast.Call, name: str, read: Read, given: _Arguments) -> Value:
+        """A choice among clients, or among secrets, does not change the data of a call."""
+        if name in CHOICES and not (given.all and given.all[0].is_data):
+            return UNKNOWN
+        if name == "shuffle":
+            for shuffled in node.args:
+                self.assign(shuffled, Value(read))
+            return UNKNOWN
+        return Value(read, decides=DRAWS.get(name, False))
+
+    def _enter(self, helper: Function, node: ast.Call, given: _Arguments) -> Value:
+        values = dict(
+            zip([*node.args, *(one.value for one in node.keywords)], given.all, strict=True)
+        )
+        passed = arguments_of(helper, node.args, node.keywords)
+        self.escape(value for one, value in values.items() if one not in passed.values())
+        helper.infer_parameters((self.function, node))
+        result = self.follow(helper, {name: values[one] for name, one in passed.items()})
+        return UNKNOWN if getattr(helper.node, "name", "") == "__init__" else result
+
+    def _method(self, node: ast.Call, owner: Value, given: _Arguments) -> Value | None:
+        """Return the result of a method of a string, a container or a varying value."""
+        if not isinstance(node.func, ast.Attribute):
+            return None
+        name, target = node.func.attr, node.func.value
+        if owner.read is not None and owner.varies:
+            if name == "seed":
+                self.assign(target, computed(given.all))
+            if name in DRAWS:
+                return self._drawn(node, name, owner.read, given)
+            return Value(owner.read) if name in VIEWS else UNKNOWN
+        if is_literal(target) and name in ("format", "join"):
+            return computed(given.all)
+        if name in ("append", "add") and len(node.args) == 1:
+            self.assign(target, owner.with_part(object(), given.all[0]))
+            return UNKNOWN
+        if name in _COPIES and not given.all:
+            return holding([owner]) if owner.read else owner
+        self.path.forget(owner)
+        return None
+
+    def _library_call(self, node: ast.Call, called: object, given: _Arguments) -> Value:
+        if called is asyncio.wait_for or called is asyncio.shield:
+            return given.all[0] if node.args else UNKNOWN
+        if called is functools.partial or is_serializer(called):
+            return computed(given.all)
+        if is_computation(called):
+            if earliest(given.all) is None and all(one.is_data for one in given.all):
+                return DATA
+            return computed([one for one in given.all if one.varies])
+        is_awaited = isinstance(self.function.parents[node], ast.Await)
+        if is_awaited and is_adapter(called) and CONTEXT in map(self.function.resolve, node.args):
+            self._note_durable_call(node)
+        return self.escape(given.all)
+
+
+def _key_of(node: ast.Attribute | ast.Subscript) -> object:
+    """Return the attribute's name or the literal index, and None for any other index."""
+    if isinstance(node, ast.Attribute):
+        return node.attr
+    return node.slice.value if isinstance(node.slice, ast.Constant) else None
+
+
+def _combined(node: ast.expr, operands: Sequence[Value]) -> Value:
+    match node:
+        case ast.List(elts=items) | ast.Tuple(elts=items) | ast.Set(elts=items):
+            has_indexes = not any(isinstance(one, ast.Starred) for one in items)
+            return container(dict(enumerate(operands))) if has_indexes else holding(operands)
+        case ast.Compare():
+            is_identity = any(isinstance(one, ast.Is | ast.IsNot) for one in node.ops)
+            has_none = any(ast.unparse(one) == "None" for one in node.comparators)
+            read = None if is_identity or has_none else earliest(v for v in operands if v.varies)
+            return Value(read, decides=read is not None)
+        case ast.BoolOp():
+            tests = [one for one in operands if one.decides]
+            return computed(tests) if tests else either(operands)
+        case ast.UnaryOp(op=ast.Not()):
+            return operands[0] if operands[0].decides else UNKNOWN
+        case ast.BinOp(op=ast.Mod()) if operands[0].varies:
+            return computed(operands)._replace(decides=True)
+        case ast.JoinedStr():
+            return computed(operands)._replace(decides=False)
+        case ast.BinOp() | ast.UnaryOp():
+            return computed(operands)
+    return UNKNOWN
