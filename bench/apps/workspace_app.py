@@ -122,7 +122,7 @@ async def idle(ctx: Context, name: str, source: str) -> list[tuple[float, float]
 
 async def restore(ctx: Context, name: str) -> float:
     """Return the time until the first step starts. Every run begins with an empty directory."""
-    began_s = time.perf_counter()
+    began_s = time.perf_counter()  # agentnode: ignore
     async with ctx.workspace(name):
         return await ctx.step(read_clock, 0) - began_s
 

@@ -18,6 +18,7 @@ NAMES = sorted(path.stem for path in Path(__file__).with_name("agents").glob("*.
 REVEALED_BY = {
     "check_then_act": {"delay"},
     "completion_order": {"slow"},
+    "date_in_a_prompt": {"date"},
     "date_in_an_idempotency_key": {"crash", "date"},
     "fallback_after_timeout": {"slow"},
     "lock_without_token": {"freeze"},

@@ -53,7 +53,7 @@ async def unlucky(ctx: Context, order: int) -> None:
     if order == 1:
         await ctx.wait("never")
     if order == 2:  # the replay after the signal makes another payment, so it parks
-        await ctx.once(pay, order, "key", key=os.urandom(8).hex())
+        await ctx.once(pay, order, "key", key=os.urandom(8).hex())  # agentnode: ignore
         await ctx.wait("go")
 
 

@@ -275,7 +275,7 @@ class Run:
         except Exception as error:
             _pass_on(error)
             return await self.run(handler, f"{path}.except")
-        finally:
+        finally:  # agentnode: ignore
             if not isinstance(sys.exception(), GeneratorExit):  # the worker has crashed
                 await self.run(cleanup, f"{path}.finally")
 

@@ -44,6 +44,7 @@ from agentnode.handler.nondeterminism.varying import (
 # These pass their keywords to the user's function. For other durable calls, a limit is not data.
 _PASS_KEYWORDS: Final = ("step", "once", "call", "start", "on_exit")
 _LIMITS: Final = ("timeout_ms", "wait_ms", "quiet_ms", "max_wait_ms")
+_EQUALITY: Final = {ast.Eq: True, ast.Is: True, ast.NotEq: False, ast.IsNot: False}
 _COPIES: Final = ("copy", "model_copy", "model_dump", "model_dump_json", "_asdict")
 
 
@@ -113,15 +114,21 @@ class Expressions(abc.ABC):
             self.path.forget(one)
         return UNKNOWN
 
-    def is_for_new_runs(self, test: ast.expr) -> bool | None:
-        """Return the value that a test of `ctx.patched` has in a new run, and None for others."""
+    def truth_of(self, test: ast.expr) -> bool | None:
+        """Return the result that a test has in every new run, or None if it is unknown."""
         match test:
             case ast.Await(value=inner):
-                return self.is_for_new_runs(inner)
+                return self.truth_of(inner)
             case ast.UnaryOp(op=ast.Not(), operand=inner):
-                return None if (found := self.is_for_new_runs(inner)) is None else not found
+                return None if (found := self.truth_of(inner)) is None else not found
+            case ast.Name() if constant := self._look_up(test).constant:
+                return bool(constant.value)
+            case ast.Compare(left=ast.Name() as name, ops=[op], comparators=[ast.Constant() as to]):
+                if (constant := self._look_up(name).constant) and type(op) in _EQUALITY:
+                    return (constant.value == to.value) is _EQUALITY[type(op)]
             case ast.Name() if len(values := self.function.assigned_to(test.id)) == 1:
-                return None if type(values[0]) is ast.Name else self.is_for_new_runs(values[0])
+                is_call = isinstance(values[0], ast.Await | ast.Call)
+                return self.truth_of(values[0]) if is_call else None
             case ast.Call() if durable_method(self.function, test) == "patched":
                 return True
         return None
@@ -141,6 +148,8 @@ class Expressions(abc.ABC):
                 self.assign(target.value, UNKNOWN)
             case ast.Attribute(value=owner) | ast.Subscript(value=owner):
                 whole, key = self.value_of(owner), _key_of(target)
+                if isinstance(target, ast.Attribute) and target.attr.startswith("_"):
+                    value = UNKNOWN  # it is not stored with its object
                 self.path.forget(whole)
                 if key in (whole.parts or ()) or (key is not None and not isinstance(key, int)):
                     self.assign(owner, whole.with_part(key, value))
@@ -232,8 +241,8 @@ class Expressions(abc.ABC):
 
     def _choice(self, node: ast.IfExp) -> Value:
         test = self.value_of(node.test)
-        if (is_new := self.is_for_new_runs(node.test)) is not None:
-            return self.value_of(node.body if is_new else node.orelse)
+        if (is_true := self.truth_of(node.test)) is not None:
+            return self.value_of(node.body if is_true else node.orelse)
         fork, arms, values = self.fork(node, test, 2), self.path.arms, []
         stale = [self.path.stale]
         for index, arm in enumerate((node.body, node.orelse)):
@@ -296,7 +305,7 @@ class Expressions(abc.ABC):
             helper = self._application.helper_of(function.resolve(inner.func))
             given = given._replace(by_position=given.by_position[1:])
             return self._enter(helper, inner, given) if helper else self.escape(given.all)
-        if (fields := fields_of(called)) is not None:
+        if (fields := fields_of(called, self._application.package)) is not None:
             known = fields if not any(type(one) is ast.Starred for one in node.args) else ()
             parts: dict[object, Value] = dict(zip(known, given.by_position, strict=False))
             named = {
@@ -348,7 +357,12 @@ class Expressions(abc.ABC):
         passed = arguments_of(helper, node.args, node.keywords)
         self.escape(value for one, value in values.items() if one not in passed.values())
         helper.infer_parameters((self.function, node))
-        result = self.follow(helper, {name: values[one] for name, one in passed.items()})
+        arguments = {name: values[one] for name, one in passed.items()}
+        is_spelled_out = len(passed) == len(values)
+        for name, one in ((helper.defaults() if is_spelled_out else {}) | passed).items():
+            if isinstance(one, ast.Constant):
+                arguments[name] = Value(is_data=True, constant=one)
+        result = self.follow(helper, arguments)
         return UNKNOWN if getattr(helper.node, "name", "") == "__init__" else result
 
     def _method(self, node: ast.Call, owner: Value, given: _Arguments) -> Value | None:

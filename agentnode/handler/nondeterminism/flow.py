@@ -69,6 +69,7 @@ class _Flow(Expressions):
         result = self._result()
         self.path = merged([self.path, *(path for path, _, _ in self._returns)])
         self.path.arms = arms
+        self.path.has_ended = False  # an endless function may run in the background
         self._stack.pop()
         self.function, self._returns = outer
         return result
@@ -76,11 +77,11 @@ class _Flow(Expressions):
     def _result(self) -> Value:
         if any(isinstance(one, ast.Yield | ast.YieldFrom) for one in self.function.nodes):
             return UNKNOWN
-        if len({one and ast.unparse(one) for _, _, one in self._returns}) > 1:
-            for path, _, returned in self._returns:
-                for fork, _ in path.arms:
-                    if fork.function is self.function and is_literal(returned):
-                        return Value(fork.read, decides=True)
+        returned = [one for _, _, one in self._returns]
+        if all(map(is_literal, returned)) and len({*map(ast.dump, filter(None, returned))}) > 1:
+            for fork, _ in (arm for path, _, _ in self._returns for arm in path.arms):
+                if fork.function is self.function:
+                    return Value(fork.read, decides=True)
         return either([value for _, value, _ in self._returns])
 
     def _return(self, node: ast.stmt | ast.expr, returned: ast.expr | None) -> None:
@@ -144,8 +145,8 @@ class _Flow(Expressions):
 
     def _if(self, node: ast.If) -> None:
         test = self.value_of(node.test)
-        if (is_new := self.is_for_new_runs(node.test)) is not None:
-            self._block(node.body if is_new else node.orelse)
+        if (is_true := self.truth_of(node.test)) is not None:
+            self._block(node.body if is_true else node.orelse)
         else:
             self._branch(node, test, [node.body, node.orelse])
 

@@ -98,14 +98,29 @@ class Function:
     def assigned_to(self, name: str) -> list[ast.expr]:
         """Return the annotations and the values that this function gives a variable, or an
         attribute such as `self.items`."""
-        found = [one.annotation for one in self.parameters if one.arg == name]
+        return self._assignments.get(name, [])
+
+    @functools.cached_property
+    def _assignments(self) -> dict[str, list[ast.expr]]:
+        found = {one.arg: [one.annotation] for one in self.parameters if one.annotation}
         for node in self.nodes:
             match node:
-                case ast.Assign(targets=[target]) if ast.unparse(target) == name:
-                    found.append(node.value)
-                case ast.AnnAssign(target=target) if ast.unparse(target) == name:
-                    found.append(node.annotation)
-        return [one for one in found if one is not None]
+                case (
+                    ast.Assign(targets=[target], value=value)
+                    | ast.AnnAssign(target=target, annotation=value)
+                ):
+                    found.setdefault(ast.unparse(target), []).append(value)
+        return found
+
+    def defaults(self) -> dict[str, ast.expr]:
+        """Return the default value of each parameter that has one."""
+        signature = self.node.args
+        last = reversed([*signature.posonlyargs, *signature.args])
+        pairs = [
+            *zip(last, reversed(signature.defaults), strict=False),
+            *zip(signature.kwonlyargs, signature.kw_defaults, strict=True),
+        ]
+        return {one.arg: value for one, value in pairs if value is not None}
 
     def _bind_variables(self) -> None:
         values: dict[ast.AST, ast.expr | None] = {}

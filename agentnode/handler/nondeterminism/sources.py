@@ -20,6 +20,8 @@ from typing import Final
 
 from pydantic import BaseModel
 
+from agentnode.replay.strict.application import is_library
+
 _CLOCKS: Final = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns")
 # These read the clock only when they are called with this number of arguments.
 _CLOCKS_BY_DEFAULT: Final = {"localtime": 0, "gmtime": 0, "ctime": 0, "strftime": 1}
@@ -99,14 +101,20 @@ def is_plain_collection(value: object) -> bool:
     return type(value) is str
 
 
-def fields_of(kind: object) -> tuple[str, ...] | None:
-    """Return the fields of a class that only stores its arguments, and None for anything else."""
+def fields_of(kind: object, package: str) -> tuple[str, ...] | None:
+    """Return the fields of a class that only stores its arguments, and None for anything else.
+    A library's class may be a client, and a secret is not data."""
     if kind is dict:
         return ()
     if not (issubclass(type(kind), type) and isinstance(kind, type)):
         return None
+    if is_library(kind.__module__, package):
+        return None
     if issubclass(kind, BaseModel):
-        return tuple(name for name, one in kind.model_fields.items() if not one.exclude)
+        fields = kind.model_fields.items()
+        return tuple(
+            name for name, one in fields if not (one.exclude or "Secret" in str(one.annotation))
+        )
     if dataclasses.is_dataclass(kind) and not hasattr(kind, "__post_init__"):
         return tuple(one.name for one in dataclasses.fields(kind) if one.init and not one.kw_only)
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None

@@ -25,12 +25,14 @@ class Value(NamedTuple):
     """`read` is the earliest one that the value depends on. A container has `parts`, by index, key
     or attribute, and may vary in only some of them. A value `decides` if its truth varies too, as
     that of a comparison does and that of a timestamp does not. It `is_data` if it is known not to
-    be a client or a secret, which a replay does not compare."""
+    be a client or a secret, which a replay does not compare. A parameter has the `constant` that
+    its caller has passed, which may rule out a branch."""
 
     read: Read | None = None
     parts: Mapping[object, Value] | None = None
     decides: bool = False
     is_data: bool = False
+    constant: ast.Constant | None = None
 
     @property
     def varies(self) -> bool:

@@ -110,7 +110,8 @@ def _compiled(source: str, is_recompiled: bool) -> CodeType:
     """Each release needs a file, because workers read the source of their handlers."""
     path = Path(_folder().name, f"{crc32(source.encode()):x}-{len(source)}", f"{_MODULE}.py")
     path.parent.mkdir(exist_ok=True)
-    path.write_text(source, "utf-8")
+    # No trial cancels its task. The comment is added here, because edits drop comments.
+    path.write_text(source.replace("finally:\n", "finally:  # agentnode: ignore\n"), "utf-8")
     tree = ast.parse(source)
     if is_recompiled:
         tree = ast.fix_missing_locations(_OtherCompiler().visit(tree))

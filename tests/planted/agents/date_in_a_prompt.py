@@ -11,7 +11,8 @@ blog, model = Service(), Model()
 
 @mistaken.task()
 async def digest(ctx: Context) -> None:
-    draft = await ctx.step(model.ask, f"Today is {date.today()}. Summarize the news.")
+    today = date.today()  # agentnode: ignore
+    draft = await ctx.step(model.ask, f"Today is {today}. Summarize the news.")
     await post_once(ctx, blog, await ctx.approve("digest", draft), key="post")
 
 

@@ -91,6 +91,7 @@ class Note:
 class Receipt(pydantic.BaseModel):
     number: str
     total: int = 0
+    token: pydantic.SecretStr | None = None
 
 class Clock:
     def now(self):
@@ -131,6 +132,20 @@ def timed():
 
 async def notify(ctx, text):
     await ctx.step(act, text)  # in notify
+
+async def track(ctx, value, is_stored=False, to="log"):
+    log.info(value)
+    if is_stored:
+        await ctx.step(act, value)
+    if to == "topic":
+        await ctx.publish("events", value)
+
+def is_enabled():
+    if time.time() < flags.expiry:
+        return flags.value
+    if flags.is_down():
+        return False
+    return flags.refresh()
 
 async def lease(ctx):
     await ctx.on_exit(act)
@@ -299,6 +314,10 @@ CORRECT = {
         await ctx.step(act, path.read_text(), path.parent)""",
     "one of several clients": "await ctx.step(act, random.choice(CLIENTS))",
     "a secret": "await ctx.step(act, pydantic.SecretStr(secrets.token_hex()))",
+    "a secret field": "await ctx.step(act, Receipt(number='1', token=secrets.token_hex()))",
+    "a private attribute": "order._seen = time.time()\nawait ctx.step(act, order)",
+    "a helper's unused branches": "await track(ctx, time.time())",
+    "a cache that expires": f"if is_enabled(): {STEP}",
     "a library's result": "await ctx.step(act, cache.get(order, now=time.time()))",
     "an overridden method": "await ctx.step(act, read(unknown))",
     "a shuffled fan-out": """
@@ -390,6 +409,8 @@ WRONG = [
     ("x = time.time()  # here\nawait ctx.step(lambda: x, key='k')", "here", DATA),
     ("x = time.time()  # here\ndef inner(): act(x)\nawait ctx.step(inner)", "here", DATA),
     ("await notify(ctx, time.time())  # here", "here", DATA),
+    ("await track(ctx, time.time(), True)  # here", "here", DATA),
+    ("await track(ctx, time.time(), to='topic')  # here", "here", "reaches ctx.publish"),
     ("random.shuffle(order)  # here\nfor x in order: await ctx.step(act, x)", "here", DATA),
     ("await ctx.once(act, key=str(uuid.uuid4()))  # here", "here", "reaches ctx.once"),
     ("await ctx.sleep(random.randint(1, 9))  # here", "here", "reaches ctx.sleep"),

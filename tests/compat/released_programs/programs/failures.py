@@ -128,7 +128,7 @@ async def cleanup_in_finally(ctx: Context) -> str:
     try:
         report = await ctx.step(work, "test")
         await ctx.wait("go")
-    finally:
+    finally:  # agentnode: ignore
         await ctx.once(act, "destroy", key="destroy")
     return report
 
@@ -143,7 +143,7 @@ async def finally_runs_in_failed_attempt(ctx: Context) -> str:
     try:
         report = await ctx.step(refuse_once, "test")
         await ctx.step(str, "summary")
-    finally:
+    finally:  # agentnode: ignore
         await ctx.step(work, "unlock")
         await ctx.board.named("status").set("phase", "idle")
     await ctx.wait("go")
@@ -156,7 +156,7 @@ async def finally_sends_status(ctx: Context) -> str:
     try:
         await ctx.step(refuse_once, "test")
         status = "passed"
-    finally:
+    finally:  # agentnode: ignore
         await ctx.send("log", status)
     return await ctx.wait("go")
 

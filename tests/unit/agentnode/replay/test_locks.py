@@ -336,7 +336,7 @@ async def test_a_child_that_failed_in_a_released_block_is_not_retried(fleet):
         try:
             async with ctx.lock("counter"):
                 await ctx.call(child, await ctx.step(read) + 1)
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(act, "report")
 
     world.outages["write"] = 1

@@ -336,7 +336,7 @@ async def test_parking_runs_no_cleanup_and_lets_a_running_effect_finish(app):
 
         try:
             await asyncio.gather(ctx.step(app.slowly, prompt, 1), mail())
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(app.log, "cleanup")
 
     await app.deploy(body, "a")

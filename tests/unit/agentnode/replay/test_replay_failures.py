@@ -189,7 +189,7 @@ async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(clus
             return [text, await ctx.step(second, key="second")]
         except OSError as error:
             raise RuntimeError from error
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(lambda: cleaned.append(1))
 
     assert await result(cluster, body, attempts=2) == ["fallback", "works now"]
@@ -221,7 +221,7 @@ async def test_a_retry_runs_what_a_task_group_had_cancelled(cluster):
             async with asyncio.TaskGroup() as group:
                 slow = group.create_task(ctx.step(asyncio.sleep, 5, "slow"))
                 group.create_task(ctx.step(flaky))
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(str, "cleanup")
         return slow.result()
 

@@ -58,7 +58,7 @@ async def test_bound_objects_choose_their_entries_in_any_order(cluster):
 
 async def test_captured_values_that_change_leave_it_to_the_order(cluster):
     async def body(ctx):
-        now = time.perf_counter_ns()
+        now = time.perf_counter_ns()  # agentnode: ignore
         return [await ctx.step(lambda: fresh(now)) for _ in range(3)]
 
     before, after = await twice(cluster, body)

@@ -170,7 +170,7 @@ async def test_durable_calls_do_not_run_while_the_handler_is_unwound(cluster):
     async def body(ctx):
         try:
             await ctx.wait("go")
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(ran.append, "cleanup")
 
     handle = await started(cluster, body)
@@ -232,7 +232,7 @@ async def test_a_branch_that_outlives_the_handler_cannot_suspend_the_task(cluste
     async def loser(ctx):
         try:
             await ctx.step(asyncio.sleep, 60)
-        finally:
+        finally:  # agentnode: ignore
             await ctx.wait("never sent")
 
     @agent.task(retry=Retry(1))

@@ -444,7 +444,7 @@ async def test_a_retried_step_does_not_run_on_files_that_were_cleaned_up(cluster
                 step = ctx.step(append, root, "a", "2")
                 await (asyncio.gather(step) if in_branch else step)
                 return await ctx.step(contents, root)
-            finally:
+            finally:  # agentnode: ignore
                 await ctx.step(remove, root)
 
     world.outages["2"] = 1

@@ -177,7 +177,7 @@ async def dated(ctx: Context) -> None:
 
 @agent.task()
 async def unrepeatable(ctx: Context) -> None:
-    await ctx.step(str, uuid.uuid4().hex)
+    await ctx.step(str, uuid.uuid4().hex)  # agentnode: ignore
 
 
 @agent.task()

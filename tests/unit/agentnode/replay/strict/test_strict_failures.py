@@ -71,7 +71,7 @@ async def test_a_failed_compensation_is_repeated_without_the_step(app):
     async def undo(ctx):
         try:
             await ctx.step(act, "ship")
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(act, "close")
 
     world.outages.update(ship=1, close=1)
@@ -428,7 +428,7 @@ async def test_a_crashed_worker_starts_no_step_in_a_finally_block(app):
     async def build(ctx):
         try:
             await ctx.step(slowly, "build", 5)
-        finally:
+        finally:  # agentnode: ignore
             await ctx.step(act, "destroy")
 
     await app.deploy(build, seconds=2)

@@ -206,7 +206,7 @@ async def test_a_result_does_not_wait_for_a_cleanup_that_follows_it(app):
         async def listen():
             try:
                 await ctx.wait("stop")
-            finally:
+            finally:  # agentnode: ignore
                 await ctx.once(unsubscribe, key="unsubscribe", repeatable=True)
 
         listener = asyncio.create_task(listen())
