@@ -146,6 +146,10 @@ class RegistryRunner:
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
+        try:
+            mistakes = self._registry._mistakes[handler.name]
+        except KeyError:  # it runs in its own process, or was declared after the worker's start
+            mistakes = scan(self._registry, handler).mistakes
         held.unsignalled = sentinels.watch()
         current_activity.set(held.activity)
         current_work.set(None)
@@ -153,10 +157,8 @@ class RegistryRunner:
             run = await _new_run(handler, held, services)
         except Exception as error:
             return from_exception(error, ())
-        if handler.name not in (mistakes := self._registry._mistakes):
-            scan(self._registry, handler)
-        if mistakes[handler.name] and _is_new(run):
-            return from_exception(ReplayError("\n".join(mistakes[handler.name])), ())
+        if mistakes and _is_new(run):
+            return from_exception(ReplayError("\n".join(mistakes)), ())
         outcome = await run_handler(handler, run)
         if (
             isinstance(outcome, Failed)

@@ -165,7 +165,7 @@ class Expressions(abc.ABC):
 
     def _variable(self, name: str) -> Variable | None:
         binder = self.function.binder_of(name)
-        return binder and (binder.node, name)
+        return None if binder is None else (binder.node, name)
 
     def _look_up(self, node: ast.Name) -> Value:
         variable = self._variable(node.id)

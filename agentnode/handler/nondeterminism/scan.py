@@ -191,7 +191,7 @@ def _finally_calls(function: Function) -> Iterator[tuple[ast.Call, bool]]:
     for node in function.nodes:
         if isinstance(node, ast.Try | ast.TryStar) and node.finalbody:
             inside = [one for statement in node.finalbody for one in ast.walk(statement)]
-            before = [*node.body, *node.handlers, *node.orelse][-1]
+            before = (node.orelse or node.handlers or node.body)[-1]
             is_known = is_dismissed(
                 function, (before.end_lineno or 0) + 1, node.finalbody[0].lineno - 1
             ) or any(getattr(one, "attr", "") in _SEES_CANCELLATION for one in inside)

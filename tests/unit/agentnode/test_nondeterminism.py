@@ -13,7 +13,7 @@ from types import CodeType, FunctionType
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode import Registry
+from agentnode import Registry, TaskFailedError
 from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Handler
 from tests.support.offline import checked
@@ -516,6 +516,15 @@ async def test_a_run_in_flight_survives_the_deploy_of_a_mistake(load, cluster):
     await worker.stop()
     cluster.work(load(app(in_finally(STEP))).agent)
     assert await finishes(cluster, handle)
+
+
+async def test_a_mistake_of_a_plain_function_fails_too(load, cluster):
+    source = app("ctx.step(act)\nctx.step(act, clock())").replace("async def job", "def job")
+    module = load(source)
+    cluster.work(module.agent)
+    with pytest.raises(TaskFailedError, match=r"Use `ctx.now\(\)`"):
+        await (await module.job.submit()).result()
+    assert not module.done
 
 
 async def test_a_dismissed_mistake_runs(load, cluster):
