@@ -125,10 +125,9 @@ def _new_run(
     recording: Recording,
     previews: bool,
 ) -> DryRun:
-    found = shows_strict_rules(recording.claim)
-    strict = handler.strict if found is None else found
-    rules = rule_set(strict, handler.source, handler.function)
-    return dry_run_class(strict)(held, services, rules, recording, previews)
+    recorded = shows_strict_rules(recording.claim)
+    rules = rule_set(handler.strict, handler.source, handler.function, recorded)
+    return dry_run_class(handler.strict, recorded)(held, services, rules, recording, previews)
 
 
 def _blame_baggage(made: Attempt) -> None:

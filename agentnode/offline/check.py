@@ -134,6 +134,7 @@ class Check:
     fallbacks: Fallbacks = field(init=False)
     # For each release that must check its own runs: those runs, by ID.
     _deferred: dict[str, dict[str, _Deferred]] = field(default_factory=dict)
+    _sharing_keys: set[str] = field(default_factory=set)  # the types that have got that warning
 
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
@@ -324,6 +325,7 @@ class Check:
             claim = dead.claim._replace(attempt=1, lost_leases=0)
             retried = dead._replace(claim=claim, state="ready")
             found = await preview(self.registry, retried, self.client, self.timeout_s)
+            self._warn_of_shared_keys(retried, found)
         except _UNREADABLE as error:
             return _unreadable(error), self.report.dead
         found = await self._with_release(info, found)
@@ -363,11 +365,23 @@ class Check:
         try:
             recording = await reading
             found = await preview(self.registry, recording, self.client, self.timeout_s)
+            self._warn_of_shared_keys(recording, found)
             if self.keep and found.verdict == "parked":
                 await self._plan(recording, found)
         except _UNREADABLE as error:
             return _unreadable(error)
         return found
+
+    def _warn_of_shared_keys(self, recording: Recording, found: Preview) -> None:
+        """One run of each type serves as the example, because keys often contain IDs."""
+        claim = recording.claim
+        if found.shared_keys and claim.type not in self._sharing_keys:
+            self._sharing_keys.add(claim.type)
+            self.report.warnings.append(
+                f"in {claim.task_id} ({claim.type}), several steps share the key"
+                f" {min(found.shared_keys)!r}, and only the first has run. In a new run, each of"
+                " them runs. If that is wrong, make the step once and keep its result in a variable"
+            )
 
     async def _plan(self, recording: Recording, found: Preview) -> None:
         task_id = recording.claim.task_id

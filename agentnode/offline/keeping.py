@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.handler.registry import Registry
 from agentnode.offline.preview import Preview, preview
-from agentnode.replay.choosing import shows_strict_rules
 from coord.client import Client, CoordError, RunChange
 from coord.client.journal_types import PARKED_KEY, RESOLVED_KEY, split_key
 from coord.client.runs.recordings import Recording
@@ -49,9 +48,8 @@ async def plan_for(
         found = await preview(registry, recording, client, timeout_s)
     if found.verdict == "failed":
         raise NotKeptError(f"it would fail with the recorded outcomes: {found.cause}")
-    sent = _combined(notes) if shows_strict_rules(recording.claim) else notes
     return Plan(
-        [foreseen(task_id, note, entries) for note in sent],
+        [foreseen(task_id, note, entries) for note in _combined(notes)],
         [change_in(task_id, 0, note, brief) for note in notes],
     )
 

@@ -9,6 +9,7 @@ from agentnode.handler.registry import Registry
 from agentnode.offline.attempt import Attempt, attempt
 from agentnode.offline.workspaces import conflict_in
 from agentnode.replay.journal.lease_paths import portable
+from agentnode.replay.reader.rules import ReaderRules
 from coord.client import Client
 from coord.client.runs.locks import open_blocks
 from coord.client.runs.recordings import Recording
@@ -19,12 +20,13 @@ Verdict = Literal["continue", "behind", "parked", "failed", "unhandled", "undeci
 class Preview(NamedTuple):
     """A verdict, and its cause unless the run continues. `note` is what a worker would record if it
     parked the run for a change of its calls. `doubt` is why even unchanged code may park it.
-    """
+    `shared_keys` are those under which several steps of an old run got one outcome."""
 
     verdict: Verdict
     cause: str = ""
     note: dict[str, Any] | None = None
     doubt: str = ""
+    shared_keys: frozenset[str] = frozenset()
 
 
 async def preview(
@@ -40,9 +42,10 @@ async def preview(
     if found.verdict in ("continue", "undecided") and (conflict := await conflict_in(run, client)):
         run.rules.parking.note_change(str(conflict), conflict.entry)
         return Preview("parked", str(conflict), run.rules.parking.note_of(), doubt)
+    keys = frozenset(run.rules.keys.reused if isinstance(run.rules, ReaderRules) else ())
     if found.verdict == "continue" and doubt:
-        return Preview("undecided", doubt)
-    return found._replace(doubt=doubt)
+        return Preview("undecided", doubt, shared_keys=keys)
+    return found._replace(doubt=doubt, shared_keys=keys)
 
 
 def _lost_lock(recording: Recording) -> str:

@@ -1,20 +1,23 @@
-"""The choice of a run's replay rules. A run keeps the rules that it began with, whichever worker
-continues it, so the handler's setting counts only while the journal has no call.
+"""The choice of a run's replay rules. A run keeps the format that it began with, whichever worker
+continues it, so the handler's setting decides that only while the journal has no call. A strict
+handler continues a journal of the default rules through `reader/`.
 
-Only this module imports `default/`, so a process with only strict runs never loads it."""
+Only this module imports `default/`, so a process with only strict handlers never loads it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from agentnode.base.held import HeldTask
-from agentnode.base.ports import ClaimedTask
+from agentnode.base.ports import ClaimedTask, JournalEntry
 from agentnode.base.services import ContextServices
 from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.store import Journal
+from agentnode.replay.reader.past import has_plain_calls
+from agentnode.replay.reader.rules import ReaderRules
 from agentnode.replay.strict.dry_run import StrictDryRun
 from agentnode.replay.strict.records import uses_strict_rules
 from agentnode.replay.strict.rules.matching import StrictRules
@@ -24,29 +27,38 @@ def shows_strict_rules(claim: ClaimedTask) -> bool | None:
     """Return whether the entries that came with a claim are a strict run's, or None if they do not
     show that."""
     left = claim.handover
-    return None if left is None else uses_strict_rules(left.journal, left.wait_key)
+    return None if left is None else _is_strict(left.journal, left.wait_key)
 
 
-async def follows_strict_rules(held: HeldTask, services: ContextServices, setting: bool) -> bool:
-    """Return which rules a claim has. Raises what `Journal.load` raises."""
+async def follows_strict_rules(held: HeldTask, services: ContextServices) -> bool | None:
+    """Return the same for the whole journal. Raises what `Journal.load` raises."""
     found, left = shows_strict_rules(held.claim), held.claim.handover
     if found is None and left is not None and left.journal_length > len(left.journal):
-        found = uses_strict_rules(await Journal(held, services.journal).load(), "")
-    return setting if found is None else found
+        found = _is_strict(await Journal(held, services.journal).load(), "")
+    return found
 
 
-def rule_set(strict: bool, source: str = "", handler: object = None) -> Callable[[Run], Rules]:
-    """Return the function that gives a run its rules."""
-    if strict:
-        return partial(StrictRules, source=source, handler=handler)
+def _is_strict(entries: Sequence[JournalEntry], wait_key: str) -> bool | None:
+    found = uses_strict_rules(entries, wait_key)
+    return False if found is None and has_plain_calls(entries, wait_key) else found
+
+
+def rule_set(
+    strict: bool, source: str = "", handler: object = None, recorded: bool | None = None
+) -> Callable[[Run], Rules]:
+    """Return the function that gives a run its rules. `strict` is the handler's setting, and
+    `recorded` says whether the journal is strict."""
+    if strict or recorded:
+        rules = ReaderRules if recorded is False else StrictRules
+        return partial(rules, source=source, handler=handler)
     from agentnode.replay.default.rules import DefaultRules
 
     return partial(DefaultRules, source=source)
 
 
-def dry_run_class(strict: bool) -> type[DryRun]:
-    """Return the class of an offline replay."""
-    if strict:
+def dry_run_class(strict: bool, recorded: bool | None) -> type[DryRun]:
+    """Return the class of an offline replay under the same rules."""
+    if strict or recorded:
         return StrictDryRun
     from agentnode.replay.default.dry_run import DefaultDryRun
 

@@ -280,8 +280,8 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
 
 
 async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
-    strict = await follows_strict_rules(held, services, handler.strict)
-    run = Run(held, services, rule_set(strict, handler.source, handler.function))
+    recorded = await follows_strict_rules(held, services)
+    run = Run(held, services, rule_set(handler.strict, handler.source, handler.function, recorded))
     run.permanent = handler.permanent
     if handler.record_inputs:
         warn = partial(services.warnings.warn, held, "inputs")

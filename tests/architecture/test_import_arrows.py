@@ -376,7 +376,7 @@ FOLDER_ORDER = {
         "base",
         "interpreter",
     ),
-    "agentnode.replay": ("default", "strict", "calls", "execution", "journal"),
+    "agentnode.replay": ("default", "reader", "strict", "calls", "execution", "journal"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {

@@ -24,6 +24,7 @@ INSPECTING = {
     "agentnode.replay.default": (
         "asides branches changes.outlook flow hints leftovers marking program reused_keys stamps"
     ),
+    "agentnode.replay.reader": "hints",  # it computes one of their hints
     "agentnode.replay.strict": "application changes shared_objects",
     "agentnode.base": "work.loops",
     "coord.client": "serializer.annotations",

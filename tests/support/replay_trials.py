@@ -60,7 +60,7 @@ class Trial:
 
     async def handle(self, ctx):
         self._compare()
-        run = (StrictRun if self._bench.strict else Run)(ctx, self.world, self._bench.child)
+        run = self._bench.interpreter(ctx, self.world, self._bench.child)
         self.runs.append(run)
         self._check = True
         try:
@@ -161,6 +161,7 @@ class Bench:
         self._agent = agent = Agent(strict=strict)
         # An exception that comes and goes outside a step makes a handler nondeterministic.
         self._interruptions = INTERRUPTIONS[:2] if strict else INTERRUPTIONS
+        self.interpreter = StrictRun if strict else Run
         self._leaving = []
         self._trials = 0
 
@@ -191,8 +192,8 @@ class Bench:
             self._start_worker()
             self._leaving += [asyncio.ensure_future(old.stop()) for _ in range(2)]
 
-    async def _send_signals(self, handle, rng):
-        for number in range(200):
+    async def send_signals(self, handle, rng, first=0):
+        for number in range(first, first + 200):
             await asyncio.sleep(rng.choice([0, 0.01, 0.025, 0.1, 0.35, 2]))
             with contextlib.suppress(Exception):  # the task has ended
                 await handle.signal(rng.choice(SIGNALS), f"s{number}")
@@ -209,7 +210,7 @@ class Bench:
         if uses_messages := "'message'" in repr(program):
             helpers += [asyncio.create_task(post.write()), asyncio.create_task(post.answer())]
         if "'wait'" in repr(program):
-            helpers.append(asyncio.create_task(self._send_signals(handle, random.Random(seed))))
+            helpers.append(asyncio.create_task(self.send_signals(handle, random.Random(seed))))
         board = self.cluster.client.boards.named(handle.task_id)
         if uses_board := "'board'" in repr(program):
             helpers.append(asyncio.create_task(write_meanwhile(board, random.Random(seed))))

@@ -28,7 +28,7 @@ from tests.edit_search.oracle.trial import Trial
 
 
 @contextlib.asynccontextmanager
-async def _cluster(log: list[bytes], start: datetime) -> AsyncIterator[LocalCluster]:
+async def cluster_from(log: list[bytes], start: datetime) -> AsyncIterator[LocalCluster]:
     """Run a cluster that first applies the entries of `log`, and then appends to it."""
 
     class Replicator(LocalReplicator):
@@ -60,7 +60,7 @@ def _error(name: str, base: type[BaseException], text: str) -> BaseException:
     return type(name, (base,), {})(text)
 
 
-class _Pickler(pickle.Pickler):
+class Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
         if isinstance(value, BaseException) and kind.__module__ != "builtins":
@@ -77,10 +77,10 @@ async def start(path: Path, count: int) -> bool:
         for seed in range(count):
             case = replace(draw(seed), new=None, edit="another Python", may_stop=False)
             trial, log = Trial(case, strict=True), []
-            async with _cluster(log, START) as cluster:
+            async with cluster_from(log, START) as cluster:
                 await trial.start(cluster)
                 if await trial.play(1 + seed % 3) is None:
-                    _Pickler(file).dump((case, trial, log, cluster.now))
+                    Pickler(file).dump((case, trial, log, cluster.now))
     return False
 
 
@@ -90,7 +90,7 @@ async def finish(path: Path) -> bool:
     with path.open("rb") as file:
         while file.peek(1):
             case, trial, log, now = pickle.load(file)
-            async with _cluster(log, now) as cluster:
+            async with cluster_from(log, now) as cluster:
                 await trial.start(cluster)
                 ending = await trial.finish()
             verdict = await judged(case, trial, ending)

@@ -82,6 +82,11 @@ class Trial:
         await self._collect()
         return ending or "stuck"
 
+    def hand_over(self, *, strict: bool) -> None:
+        """Let the next worker have another setting, and continue even if the run was parked."""
+        self._options = {"strict": True} if strict else {}
+        self._ending = None
+
     def __getstate__(self) -> dict[str, Any]:
         """Let another process continue the trial. For the worker, that is a crash."""
         local = ("_cluster", "_tasks", "_loop", "_activity", "_deployments", "_workers")
