@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import islice
-from types import MethodType
+from types import FunctionType, MethodType
 from typing import Any, Final
 
 from agentnode.base.ports import JournalWrite
@@ -62,9 +62,15 @@ class Outside:
             return list(value[:_MAX_CHILDREN])
         if kind is dict:
             return list(value.values())
+        if kind is FunctionType:
+            is_own = not is_library(str(value.__module__), self._application.package)
+            return list(captured_by(value).values()) if is_own else []
         if is_library(str(kind.__module__), self._application.package):
             return []
-        return [*getattr(value, "__dict__", {}).values(), *captured_by(value).values()]
+        try:  # this does not call the object's own `__getattr__`
+            return list(object.__getattribute__(value, "__dict__").values())
+        except AttributeError, TypeError:
+            return []
 
 
 class Arguments:

@@ -115,7 +115,10 @@ def depends_on_python(value: object, depth: int = 2) -> bool:
     if type(value).__module__ in _TYPING or isinstance(value, _RENAMED) or value is re.PatternError:
         return True
     is_nested = depth and not isinstance(value, type | FunctionType | ModuleType)
-    parts = islice(_parts(value), 2 * _MAX_ITEMS) if is_nested else ()
+    try:
+        parts = list(islice(_parts(value), 2 * _MAX_ITEMS)) if is_nested else []
+    except Exception:  # see `Describer`
+        return False
     return any(depends_on_python(one, depth - 1) for one in parts)
 
 

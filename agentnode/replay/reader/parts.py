@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
-from agentnode.base.outcome import Outcome
+from agentnode.base.outcome import Failed, Outcome
 from agentnode.base.ports import JournalEntry
 from agentnode.errors import PermanentError
 from agentnode.interpreter.coroutines import is_inside
@@ -61,16 +61,15 @@ class ReaderParking(StrictParking):
     async def check_outcome(self, outcome: Outcome) -> None:
         refusal = self.change
         await super().check_outcome(outcome)
-        self.change = refusal or (self.change and _with_remedy(self.change))
+        if self.change is not refusal and self.change and isinstance(outcome, Failed):
+            self.change = refusal or _with_remedy(self.change)
 
     def _revocation(self) -> None:
         return None
 
 
 def _with_remedy(change: Change) -> Change:
-    return (
-        change if REMEDY in change.reason else change._replace(reason=f"{change.reason}. {REMEDY}")
-    )
+    return change._replace(reason=f"{change.reason}. {REMEDY}")
 
 
 class _EffectsByKey(EffectKeys):
@@ -143,7 +142,9 @@ class ReaderChecks(StrictChecks):
         """The judge notices if that changes the handler's path."""
 
     def read_checkpoint(self) -> bytes:
-        if not self._run.is_in_step():
+        """Once the handler has reached every record, it cannot skip any."""
+        records = self._parking.gate.past.records.get("", ())
+        if not (self._run.is_in_step() or all(one.call for one in records)):
             self._parking.refuse(_CHECKPOINT)
         return self._run.held.claim.checkpoint
 
