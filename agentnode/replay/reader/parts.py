@@ -55,6 +55,9 @@ class ReaderParking(StrictParking):
         self.halt(None)
         raise self._run.suspension()
 
+    def is_kept(self, reason: str) -> bool:
+        return super().is_kept(reason) or super().is_kept(f"{reason}. {REMEDY}")
+
     def halt(self, change: Change | None) -> None:
         super().halt(change and _with_remedy(change))
 
