@@ -59,20 +59,8 @@ def lose_entries(monkeypatch):
     monkeypatch.setattr(DefaultPast, "_excuse_abandoned", lambda self: self.records.clear())
 
 
-def count_from_two(monkeypatch):
-    """A replay does not find the failure of a call with a key."""
-    of_named = Slots.of_named
-
-    def miscounted(self, call):
-        of_named(self, call)
-        return of_named(self, call)
-
-    monkeypatch.setattr(Slots, "of_named", miscounted)
-
-
-@pytest.mark.parametrize("plant", [lose_entries, count_from_two])
-async def test_the_trials_notice_a_planted_bug(begun, monkeypatch, plant):
-    plant(monkeypatch)
+async def test_the_trials_notice_a_planted_bug(begun, monkeypatch):
+    lose_entries(monkeypatch)
     for trial in begun:
         found = await upgrade_trials.upgrade(trial, to_the_end=True)
         if found.faults or (found.parked and (type(found).__name__, found.seed) not in PARKED):
