@@ -1,6 +1,6 @@
 """The reader continues the runs that each release began under the default rules. They return and
-pay the same as without it. The lists here have the handlers that it parks, each of which breaks a
-strict rule."""
+pay the same as without it. The lists here have the handlers that it parks, each of which was edited
+or breaks a strict rule."""
 
 from __future__ import annotations
 
@@ -34,11 +34,19 @@ PARKED_SHAPES = {
     "set_order": "step 'price'",
     "branch_on_state": "step 'pay' of entry 1",
 }
+PARKED_LEVEL9 = {"edited_review": "the outcome of another"}  # it was edited, and then kept
+PARKED_LEVEL10 = {
+    "count": CHECKPOINT,
+    "edited_answer": "step 'pay'",  # it was edited
+    # These two read a global variable outside a step.
+    "reserve": "step 'book'",
+    "ship": "step 'child build'",
+}
 # Each test of the recorded work, the first release that has that work, and the parked handlers.
 WORK = {
     "basic": (test_released_data.test_the_work_of_the_release_finishes, "0.3.0", {}),
-    "level9": (test_released_level9_data.test_the_work_finishes, "0.4.0", {}),
-    "level10": (test_released_level10_data.test_the_work_finishes, "0.5.0", {"count": CHECKPOINT}),
+    "level9": (test_released_level9_data.test_the_work_finishes, "0.4.0", PARKED_LEVEL9),
+    "level10": (test_released_level10_data.test_the_work_finishes, "0.5.0", PARKED_LEVEL10),
     "level11": (test_released_level11_data.test_the_work_finishes, "0.6.0", {}),
     "level12": (test_released_level12_data.test_the_work_finishes, "0.7.0", {}),
     "level13": (test_released_level13_data.test_the_work_finishes, "0.8.0", {}),

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterable
 from functools import partial
 from itertools import islice
-from types import FrameType, FunctionType, MemberDescriptorType, MethodType, ModuleType
+from types import FrameType, FunctionType, MemberDescriptorType, MethodType, ModuleType, UnionType
 from typing import Any, Final
 
 import pydantic
@@ -112,7 +112,8 @@ def bound_to(call: Call) -> list[object]:
 def depends_on_python(value: object, depth: int = 2) -> bool:
     """Return whether another version of Python describes a value differently, as it does a type
     annotation."""
-    if type(value).__module__ in _TYPING or isinstance(value, _RENAMED) or value is re.PatternError:
+    is_renamed = isinstance(value, _RENAMED) or value is re.PatternError or value is UnionType
+    if is_renamed or type(value).__module__ in _TYPING:
         return True
     is_nested = depth and not isinstance(value, type | FunctionType | ModuleType)
     try:
