@@ -20,6 +20,7 @@ from typing import Final
 
 from pydantic import BaseModel
 
+from agentnode.base.service_classes import is_service
 from agentnode.replay.strict.application import is_library
 
 _CLOCKS: Final = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns")
@@ -108,7 +109,7 @@ def fields_of(kind: object, package: str) -> tuple[str, ...] | None:
         return ()
     if not (issubclass(type(kind), type) and isinstance(kind, type)):
         return None
-    if is_library(kind.__module__, package):
+    if is_library(kind.__module__, package) or is_service(kind):
         return None
     if issubclass(kind, BaseModel):
         fields = kind.model_fields.items()

@@ -23,7 +23,7 @@ from agentnode.replay.journal.marks import hints_in, marks_in
 from agentnode.replay.journal.slots import Address, Note, Slot, address_in
 from agentnode.replay.strict.judge import Record
 from agentnode.replay.strict.records import Past, Stored
-from coord.client.journal_types import CHILD_FOLLOW_UP
+from coord.common.journal_keys import CHILD_FOLLOW_UP
 
 READER: Final = "reader"  # the mark `code` of the entries that this package has written
 _UNKNOWN: Final = "unknown"  # equals no branch of the run, and none of their functions
