@@ -48,6 +48,7 @@ from agentnode.replay.strict.state_changes import parts_of
 from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
+from coord.client import Client
 from coord.common.journal_keys import ASIDE_KEY
 
 
@@ -156,6 +157,11 @@ async def settled(ctx: BaseContext) -> None:
     """Return when the handler has reacted to every call that has ended."""
     await ctx._run.journal.drained()
     await ctx._run.order.drained()
+
+
+def own_client(ctx: BaseContext) -> Client:
+    """Return the worker's client, for writes outside a step that the adapter does not repeat."""
+    return ctx._services.client()
 
 
 def is_recording(ctx: BaseContext) -> bool:

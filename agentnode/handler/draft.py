@@ -11,7 +11,7 @@ from typing import Any, Final, ParamSpec, TypeVar
 from agentnode.base.mistakes import NotInWorkflowError
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.spending import BUDGET
-from agentnode.handler.parenthood import in_spared_handler
+from agentnode.handler.parenthood import is_caller_spared
 from coord.client import LimitBudget, Rate
 from coord.workflow.builder import WorkflowBuilder
 from coord.workflow.problems import DefinitionError, Problem
@@ -47,7 +47,7 @@ class Draft(WorkflowBuilder):
 
     def _check_certain(self, problems: list[Problem]) -> None:
         """Raise DefinitionError for the certain mistakes, unless a spared run draws."""
-        if (self.mistakes or problems) and not in_spared_handler():
+        if (self.mistakes or problems) and not is_caller_spared():
             raise DefinitionError([*self.mistakes, *problems])
         for problem in self.mistakes:
             self.warn(problem.message)

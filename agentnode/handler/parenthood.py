@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
+from agentnode.base.prerequisites import is_outdated
 from agentnode.base.quota import when_room
 from agentnode.errors import PermanentError, TaskRestarting
 from agentnode.handler.unkeyed import check_unkeyed
@@ -104,10 +105,11 @@ def held_by_handler() -> HeldTask | None:
     return None if attempt is None else attempt.held
 
 
-def in_spared_handler() -> bool:
-    """Return whether the caller is a part of a running handler that `Run.is_spared`."""
+def is_caller_spared() -> bool:
+    """Return whether the caller is a part of a handler that `Run.is_spared`, or else of a stored
+    release."""
     attempt = _running()
-    return attempt is not None and attempt.run.is_spared
+    return is_outdated() if attempt is None else attempt.run.is_spared
 
 
 def check_id(name: str, given: str) -> None:

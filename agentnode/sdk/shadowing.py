@@ -8,9 +8,8 @@ import inspect
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, cast
 
-from agentnode.base.prerequisites import is_outdated
 from agentnode.handler.draft import current, is_drawing
-from agentnode.handler.parenthood import held_by_handler
+from agentnode.handler.parenthood import is_caller_spared
 from agentnode.sdk.signature import TaskSignature
 
 
@@ -26,8 +25,7 @@ def refuse_shadowing(
             f"{one.name}= is an option of {method}(), so the parameter {one.name!r} of {name!r}"
             f" does not get it: rename the parameter{by_position}"
         )
-        held = held_by_handler()
-        if not (is_outdated() if held is None else held.claim.is_spared):
+        if not is_caller_spared():
             raise TypeError(text)
         if is_drawing():
             current().warn(text)

@@ -129,7 +129,8 @@ async def test_stop_keeps_the_answer_so_far(cluster, site):
     assert (await site.say("history")).shown == [history]
 
 
-async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster):
+@pytest.mark.parametrize("strict", [False, True])
+async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster, strict):
     errors = [PermanentError("secret detail")]
 
     async def reply(ctx, turn):
@@ -138,7 +139,7 @@ async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster):
             raise errors.pop()
         return "Done."
 
-    site = serve(cluster, reply)
+    site = serve(cluster, reply, Agent(strict=strict), conversations="shop")
     call = await site.say("a")
     assert (call.shown, call.events[-1]["type"]) == (["One moment. "], "error")
     assert "secret" not in call.text

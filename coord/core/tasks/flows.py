@@ -184,10 +184,6 @@ class Flows(Protocol):
         """Return the release that the task's workflow passes on."""
         ...
 
-    def serials_around(self, task: Task) -> list[int]:
-        """Return the serials of the task's workflow and of those around it."""
-        ...
-
     def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
         """Give the outermost workflow around a task a release, unless it has one."""
         ...

@@ -2,8 +2,8 @@
 came with SPARING_LEVEL do not apply to them.
 
 Every run that was created below that level is spared, which its serial shows. A later one is spared
-from the moment at which a worker of an earlier release claims it or one of its nodes, or if it is
-the child or fork of a spared run. The mark stays through retries and restarts, until the purge."""
+if a worker of an earlier release begins it, or if it is the child, node or fork of a spared run.
+The mark stays through retries and restarts, until the purge."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ def spare_like(ctx: Context, tables: TaskTables, serial: int, source: int) -> No
         spare(ctx, tables, serial)
 
 
-def spare_claimed(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """Mark a task that a worker of an earlier release has claimed, or the workflows around it."""
-    for serial in [task.serial] if task.flow is None else tables.flows.serials_around(task):
-        spare(ctx, tables, serial)
+def spare_if_new(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Mark a task that a worker of an earlier release is about to claim, unless another worker has
+    begun it. The mark decides how outcomes are read, so it must not change in mid-run."""
+    if not (task.token and task.journal_size):
+        spare(ctx, tables, task.serial)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from agentnode import Agent, Concurrency, Context, PermanentError, key
-from agentnode.handler.adapters import is_from_file, is_offline
+from agentnode.handler.adapters import is_from_file, is_offline, own_client
 from agentnode.ownership.owners import StoredName
 from agentnode.replay.calls.chat import begin_turn
 from agentnode.replay.execution.output import CHAT_LABEL
@@ -139,7 +139,7 @@ class Chat:
             )
         topic = await self._topic(ctx, name)
         begin_turn(ctx._run)
-        view = partial(self._view, ctx.client, name)
+        view = partial(self._view, own_client(ctx), name)
         answering = Answering(ctx, name, topic, view, own, details)
         returned = await self.handler(ctx, await answering.begin(user, self.history))
         if not isinstance(returned, str | None):

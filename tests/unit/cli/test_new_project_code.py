@@ -163,7 +163,7 @@ async def test_breaking_a_rule_fails_the_example(load, example, cluster, old, mi
 @pytest.mark.parametrize(
     ("value", "parks"),
     [
-        ("os.urandom(8).hex()", True),
+        ("str(os.times())", True),  # the scan of the source does not know this clock
         ("pydantic.SecretStr(os.urandom(8).hex())", False),
         ("await ctx.uuid()", False),
         ("(await ctx.random()).random()", False),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agentnode import Agent, Context, Node, Retry
+from agentnode import Agent, Context, Node
 from agentnode.releases.archive import Manifest
 from coord.client.runs.files import decode_recording, encode_recording
 from coord.client.runs.recordings import read_recording
@@ -25,19 +25,17 @@ async def report(ctx: Context, after: object = None) -> bool:
     return ctx._run.is_spared
 
 
-@agent.task(retry=Retry(1))
-async def gate(ctx: Context) -> None:
+@agent.task()
+async def twice(ctx: Context) -> bool:
+    await ctx.now()
     await ctx.sleep(60_000)
+    await ctx.sleep(60_000)
+    return ctx._run.is_spared
 
 
 @agent.workflow()
 def inner() -> Node[bool]:
     return report.node()
-
-
-@agent.workflow()
-def outer() -> Node[bool]:
-    return inner.node().after(gate.node())
 
 
 @agent.task(retention_ms=3_600_000)
@@ -73,10 +71,14 @@ async def test_the_mark_survives_a_restart_and_reaches_children_and_forks(cluste
     assert not cluster._server.backend.state.task_tables.spared.size
 
 
-@pytest.mark.parametrize("is_earlier", [False, True])
-async def test_one_claimed_node_marks_its_workflow(cluster, is_earlier):
-    run = await begin(cluster, outer.start, is_earlier=is_earlier)
-    assert await run.result() == is_earlier
+async def test_a_run_is_not_spared_once_a_current_worker_has_begun_it(cluster):
+    run = await twice.submit()
+    for is_earlier in (False, True, False):
+        with claiming_as_last_release() if is_earlier else pytest.MonkeyPatch.context():
+            worker = cluster.work(agent)
+            await cluster.advance(50)
+            await worker.stop()
+    assert await run.result() is False
 
 
 def test_raising_the_level_spares_the_tasks_that_exist():

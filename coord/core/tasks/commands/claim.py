@@ -27,7 +27,7 @@ from coord.core.tasks.pinning import follow_workflow, late_lineage, pin_at_claim
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
-from coord.core.tasks.sparing import spare_claimed
+from coord.core.tasks.sparing import spare_if_new
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import claim, is_overdue
 from coord.core.tasks.versioning import late_version, pin_late, pin_to_holder
@@ -205,13 +205,13 @@ def hand_out(
     )
     if command.journal_dialect and ctx.level >= DIALECTS_LEVEL:
         lease.dialect = tables.share(command.journal_dialect)
+    if command.is_of_earlier_release:
+        spare_if_new(ctx, tables, task)
     token = claim(ctx, tables, queue, task, lease)
     if tables.scheduling.versions.exist:
         pin_to_holder(ctx, tables, task, lease)
     if ctx.level >= PINS_LEVEL:
         pin_at_claim(ctx, tables, task, lease)
-    if command.is_of_earlier_release:
-        spare_claimed(ctx, tables, task)
     return (task_id_of(task.serial), token, task.attempt, ttl_ms)
 
 

@@ -241,10 +241,6 @@ class Hooks:
         """Return the release that the task's workflow passes on."""
         return lineage_of(self._tables, self._workflow_of(task))
 
-    def serials_around(self, task: Task) -> list[int]:
-        """Return the serials of the task's workflow and of those around it."""
-        return [one.serial for one in around(self._tables, self._workflow_of(task))]
-
     def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
         """Give the outermost workflow around a task a release, unless it has one."""
         if lineage is not None and not is_handler(task):
