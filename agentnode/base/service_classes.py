@@ -41,5 +41,6 @@ def service_remedy(kind: type) -> str:
     """Return the advice for an error about the attributes of one of the application's classes."""
     return (
         f"If {kind.__name__} is a client or a service, whose attributes do not belong to the run,"
-        " mark the class with @agentnode.service"
+        " mark the class with @agentnode.service. A resumed run does not get back what steps have"
+        " changed in a service"
     )

@@ -14,6 +14,7 @@ _LOGGING: Final = frozenset(
     {"debug", "info", "warning", "warn", "error", "exception", "critical", "log", "print"}
     | {"set_attribute", "set_attributes", "add_event"}  # of a span
 )
+_BINDING: Final = frozenset({"LoggerAdapter", "bind_contextvars", "bound_contextvars"})
 _PURE: Final = frozenset({"format", "str", "repr", "dict"})
 _PARTS: Final = (
     *(ast.JoinedStr, ast.FormattedValue, ast.TemplateStr, ast.Interpolation, ast.keyword),
@@ -31,8 +32,12 @@ def is_only_logged(node: ast.AST, parents: Mapping[ast.AST, ast.AST]) -> bool:
         if isinstance(parent, ast.Call):
             if _name_of(parent) in _LOGGING:
                 return isinstance(parents.get(parent), ast.Expr)
+            if _name_of(parent) in _BINDING:
+                return True
             if _name_of(parent) == "bind":  # structlog's, whose result is a logger
-                return isinstance(node, ast.keyword) and "log" in ast.unparse(parent.func).lower()
+                logs = getattr(parents.get(parent), "attr", "") in _LOGGING
+                is_logger = logs or "log" in ast.unparse(parent.func).lower()
+                return isinstance(node, ast.keyword) and is_logger
             if _name_of(parent) not in _PURE:
                 return False
         elif not isinstance(parent, _PARTS + _CHOICES if _is_inert(parent) else _PARTS):

@@ -79,7 +79,8 @@ def _varying_value(handler: Handler, use: Use) -> str:
     return (
         f"{read.function.file}:{read.call.lineno}: handler {handler.name!r} calls"
         f" {ast.unparse(read.call.func)}() outside a step, and the value {use.effect} at"
-        f" {use.place}. A replay would get a different value. {remedy}. {_IF_INTENDED}"
+        f" {use.place}. A replay would get a different value. {remedy}. If a different value"
+        f" does no harm, and never reaches a durable call, add `{DISMISSAL}` to the line"
     )
 
 

@@ -17,6 +17,9 @@ async def test_a_handler_logs_its_attempts(app, caplog):
             extra={"attempt": ctx.attempt},
         )
         ctx.logger.bind(number=ctx.attempt)
+        logging.LoggerAdapter(log, {"attempt": ctx.attempt})
+        out = ctx.logger
+        out.bind(number=ctx.attempt).debug("bound")
         if ctx.attempt > 1:
             log.warning("retrying")
         return await ctx.step(act, "a")
