@@ -22,8 +22,6 @@ from agentnode.base.spending import UNCOUNTED_CHARGE, knows_its_step
 from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
-from agentnode.handler.logged import line_only_logs
-from agentnode.interpreter.stack import calling_line
 from agentnode.replay.calls.asides import note_key_read
 from agentnode.replay.calls.locks import Locks
 from agentnode.replay.calls.retry_policy import Retry, policy_of, retrying
@@ -89,7 +87,7 @@ class BaseContext:
         """1 for the first attempt. Outside a step, a strict run can only log it."""
         run = self._run
         is_outside = run.rules.checks.are_fatal and not run.is_in_step() and run.is_in_handler
-        if is_outside and not line_only_logs(*calling_line(), "attempt"):
+        if is_outside and not run.only_logs_attempt:
             run.break_with(
                 ReplayError(
                     "the handler reads ctx.attempt outside a step, so a retry could take another"

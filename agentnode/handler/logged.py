@@ -5,10 +5,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Final
-
-from agentnode.interpreter.source import tree_of
 
 _LOGGING: Final = frozenset(
     {"debug", "info", "warning", "warn", "error", "exception", "critical", "log", "print"}
@@ -44,16 +41,6 @@ def is_only_logged(node: ast.AST, parents: Mapping[ast.AST, ast.AST]) -> bool:
             return False
         node = parent
     return False
-
-
-@lru_cache(1_024)
-def line_only_logs(file: str, line: int, attribute: str) -> bool:
-    """Return whether a line reads an attribute of this name, and only logs it."""
-    nodes = list(ast.walk(tree_of(file)))
-    parents = {child: node for node in nodes for child in ast.iter_child_nodes(node)}
-    reads = [one for one in nodes if isinstance(one, ast.Attribute) and one.attr == attribute]
-    reads = [one for one in reads if one.end_lineno == line]
-    return bool(reads) and all(is_only_logged(one, parents) for one in reads)
 
 
 def _only_logs(statement: ast.stmt) -> bool:

@@ -223,7 +223,7 @@ class Registry:
         self._revision = 0  # counts declarations
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
-        self._mistakes: dict[str, tuple[str, ...]] = {}  # of the handlers that have been scanned
+        self._findings: dict[str, Any] = {}  # see `agentnode.handler.nondeterminism.scan`
         self.mailboxes: dict[str, MailboxHandler] = {}
         self.subscribers: dict[tuple[str, str], Subscriber] = {}  # by topic and name
 
@@ -291,7 +291,7 @@ class Registry:
         if handler.name in self._handlers:
             self._withdraw("task", handler.name)
             self._by_type = {n: one for n, one in self._by_type.items() if one.name != handler.name}
-        self._mistakes.pop(handler.name, None)
+        self._findings.pop(handler.name, None)
         # A running worker may be iterating over the handlers.
         self._handlers = {**self._handlers, handler.name: handler}
         self._by_type |= dict.fromkeys(names, handler)

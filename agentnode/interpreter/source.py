@@ -52,12 +52,8 @@ def managers_around(code: CodeType, line: int) -> list[list[str]]:
 
 @functools.lru_cache(64)
 def _blocks_in(file: str) -> list[ast.With]:
-    return [node for node in ast.walk(tree_of(file)) if isinstance(node, ast.With)]
-
-
-def tree_of(file: str) -> ast.Module:
-    """Return a file's syntax tree, which is empty if the source is not available."""
     try:
-        return ast.parse("".join(linecache.getlines(file)))
+        tree = ast.parse("".join(linecache.getlines(file)))
     except SyntaxError, ValueError:  # the file has changed since it was imported
-        return ast.Module()
+        return []
+    return [node for node in ast.walk(tree) if isinstance(node, ast.With)]

@@ -58,12 +58,6 @@ def calling_site() -> str:
     return site_of(frame)
 
 
-def calling_line() -> tuple[str, int]:
-    """Return the path of the file, and the line, that have called the caller."""
-    frame = sys._getframe(2)
-    return frame.f_code.co_filename, frame.f_lineno
-
-
 def calling_module(*skipped: str) -> str:
     """Return the module that has called the caller, ignoring those with these prefixes."""
     modules = map(module_of, frames_from(sys._getframe(2)))

@@ -14,6 +14,7 @@ from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite
 from agentnode.base.services import ContextServices
 from agentnode.base.task_warnings import TaskWarnings
+from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Handler
 from agentnode.replay.choosing import dry_run_class, rule_set, shows_strict_rules
 from agentnode.replay.execution.dry_run import DryRun
@@ -152,6 +153,7 @@ async def _run(handler: Handler, made: Attempt, previews: bool) -> Outcome | Non
         # Without recorded calls, the handler may do all its work outside steps.
         is_new = previews and not run.has_records
         run.permanent = handler.permanent
+        run.only_logs_attempt = findings_in(handler).only_logs_attempt
         outcome = await (check_input if is_new else run_handler)(handler, run)
     except Exception as error:  # those of the handler become outcomes
         run.damage = error

@@ -43,7 +43,7 @@ from agentnode.errors import PayloadMismatchError, ReplayError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import checking_requests, set_current_context
 from agentnode.handler.messages import settle_messages
-from agentnode.handler.nondeterminism.scan import scan
+from agentnode.handler.nondeterminism.scan import Findings, scan
 from agentnode.handler.parenthood import as_parent
 from agentnode.handler.registry import (
     Arguments,
@@ -147,9 +147,9 @@ class RegistryRunner:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         warn_of_leftovers(self._registry, handler, held, services.warnings)
         try:
-            mistakes = self._registry._mistakes[handler.name]
+            found: Findings = self._registry._findings[handler.name]
         except KeyError:  # it runs in its own process, or was declared after the worker's start
-            mistakes = scan(self._registry, handler).mistakes
+            found = scan(self._registry, handler)
         held.unsignalled = sentinels.watch()
         current_activity.set(held.activity)
         current_work.set(None)
@@ -157,8 +157,9 @@ class RegistryRunner:
             run = await _new_run(handler, held, services)
         except Exception as error:
             return from_exception(error, ())
-        if mistakes and _is_new(run):
-            return from_exception(ReplayError("\n".join(mistakes)), ())
+        if found.mistakes and _is_new(run):
+            return from_exception(ReplayError("\n".join(found.mistakes)), ())
+        run.only_logs_attempt = found.only_logs_attempt
         outcome = await run_handler(handler, run)
         if (
             isinstance(outcome, Failed)

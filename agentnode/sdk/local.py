@@ -55,7 +55,11 @@ def plain_context(task_name: str, handler: object = None) -> TaskContext:
 
 
 def _strict_run(held: HeldTask, services: ContextServices, handler: object) -> Run | None:
-    return None if handler is None else Run(held, services, rule_set(True, "", handler))
+    if handler is None:
+        return None
+    run = Run(held, services, rule_set(True, "", handler))
+    run.only_logs_attempt = True  # a direct call has only one
+    return run
 
 
 def _no_client() -> Client:

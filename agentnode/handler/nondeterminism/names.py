@@ -258,3 +258,13 @@ def _own_nodes(function: Definition) -> Iterator[ast.AST]:
 def _is_context(parameter: ast.arg) -> bool:
     written = "" if parameter.annotation is None else ast.unparse(parameter.annotation)
     return parameter.arg == "ctx" or written.strip("'").rpartition(".")[2] in _CONTEXT_TYPES
+
+
+def context_attribute(function: Function, node: ast.AST) -> str:
+    """Return the name in `ctx.NAME` or `self.ctx.NAME`, and "" for any other expression."""
+    match node:
+        case ast.Attribute(value=ast.Attribute(attr="ctx" | "_ctx"), attr=name):
+            return name
+        case ast.Attribute(value=owner, attr=name) if function.resolve(owner) is CONTEXT:
+            return name
+    return ""

@@ -21,7 +21,13 @@ from agentnode.handler.nondeterminism.application import (
     is_passed_to_step,
 )
 from agentnode.handler.nondeterminism.mutations import mutations_of
-from agentnode.handler.nondeterminism.names import CONTEXT, Function, arguments_of, member
+from agentnode.handler.nondeterminism.names import (
+    CONTEXT,
+    Function,
+    arguments_of,
+    context_attribute,
+    member,
+)
 from agentnode.handler.registry import Handler, Registry
 
 _CHECKPOINTS: Final = ("checkpoint", "checkpoint_json", "save_checkpoint")
@@ -94,7 +100,7 @@ class _Scan:
         if (function.node, in_step) in self._seen or len(self._seen) >= MAX_FUNCTIONS:
             return
         self._seen.add((function.node, in_step))
-        uses = [(one, _context_attribute(function, one)) for one in function.nodes]
+        uses = [(one, context_attribute(function, one)) for one in function.nodes]
         self._is_patched |= any(name == "patched" for _, name in uses)
         for node, name in uses:
             if isinstance(node, ast.Call):
@@ -116,7 +122,7 @@ class _Scan:
 
     def _visit_call(self, site: _Site, call: ast.Call, *, in_step: bool) -> None:
         function = site.function
-        if (method := _context_attribute(function, call.func)) in ("step", "once"):
+        if (method := context_attribute(function, call.func)) in ("step", "once"):
             self._visit_step(site, call, is_effect=method == "once")
         elif not in_step and (remedy := _missing_key(function, call)):
             text = (
@@ -178,16 +184,6 @@ class _Scan:
             is_certain=has_output
             or any(one.function is entry and not one.is_conditional for one in sites),
         )
-
-
-def _context_attribute(function: Function, node: ast.AST) -> str:
-    """Return the name in `ctx.NAME` or `self.ctx.NAME`, and "" for any other expression."""
-    match node:
-        case ast.Attribute(value=ast.Attribute(attr="ctx" | "_ctx"), attr=name):
-            return name
-        case ast.Attribute(value=owner, attr=name) if function.resolve(owner) is CONTEXT:
-            return name
-    return ""
 
 
 def _missing_key(function: Function, call: ast.Call) -> str:

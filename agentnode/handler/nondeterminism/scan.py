@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from agentnode.base.logs import get_logger
+from agentnode.handler.logged import is_only_logged
 from agentnode.handler.nondeterminism.application import (
     DISMISSAL,
     DURABLE,
@@ -24,7 +25,7 @@ from agentnode.handler.nondeterminism.application import (
 )
 from agentnode.handler.nondeterminism.expressions import Use
 from agentnode.handler.nondeterminism.flow import uses_in
-from agentnode.handler.nondeterminism.names import CONTEXT, Function, member
+from agentnode.handler.nondeterminism.names import CONTEXT, Function, context_attribute, member
 from agentnode.handler.nondeterminism.sources import SECRET, is_adapter, replacement_for
 from agentnode.handler.registry import Handler, Registry
 
@@ -47,10 +48,12 @@ _TIMEOUT: Final = (
 
 
 class Findings(NamedTuple):
-    """Each text starts with its place. `mistakes` fail new tasks, and `warnings` only slow runs."""
+    """Each text starts with its place. `mistakes` fail new tasks, and `warnings` only slow runs.
+    A handler that `only_logs_attempt` may read `ctx.attempt` outside a step."""
 
     mistakes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    only_logs_attempt: bool = False
 
 
 def findings_in(handler: Handler) -> Findings:
@@ -63,9 +66,9 @@ def findings_in(handler: Handler) -> Findings:
 
 
 def scan(registry: Registry, handler: Handler) -> Findings:
-    """Scan a handler, and keep its mistakes for the tasks that the registry runs."""
+    """Scan a handler, and keep the findings for the tasks that the registry runs."""
     found = findings_in(handler)
-    registry._mistakes[handler.name] = found.mistakes
+    registry._findings[handler.name] = found
     return found
 
 
@@ -92,6 +95,7 @@ class _Scan:
         self._timeouts: dict[str, None] = {}  # their places
         self._skipped: dict[str, None] = {}  # the mistakes in `finally` blocks
         self._is_durable = self._has_reads = self._may_clean_up = False
+        self._attempts: set[bool] = set()  # whether a read of `ctx.attempt` is only logged
         self._seen: set[tuple[ast.AST, ast.Call | None, bool]] = set()
         self._application = application = Application(handler)
         if application.entry is not None:
@@ -110,6 +114,7 @@ class _Scan:
         return Findings(
             (*mistakes.values(), *(() if self._may_clean_up else self._skipped)),
             tuple(_TIMEOUT.format(one, handler.name) for one in timeouts),
+            self._attempts == {True},
         )
 
     def _visit(
@@ -125,6 +130,7 @@ class _Scan:
             return
         if len(self._seen) >= MAX_FUNCTIONS:
             self._may_clean_up = True
+            self._attempts.add(False)
             return
         self._seen.add(key)
         function.infer_parameters(made_by)
@@ -136,6 +142,8 @@ class _Scan:
                 is_skipped = cleanup.get(node, in_finally)
                 is_skipped = is_skipped and not is_dismissed(function, node.lineno, node.end_lineno)
                 self._visit_call(function, node, in_finally=is_skipped)
+            elif isinstance(node, ast.Attribute) and context_attribute(function, node) == "attempt":
+                self._attempts.add(is_only_logged(node, function.parents))
 
     def _visit_call(self, function: Function, node: ast.Call, *, in_finally: bool) -> None:
         parents, source_of = function.parents, self._application.source_of
@@ -147,9 +155,12 @@ class _Scan:
             self._timeouts[f"{function.file}:{node.lineno}"] = None
         helper = source_of(called)
         if not method and any(one is CONTEXT for one in _arguments(function, node)):
-            # Unknown code may register a cleanup, and so may an object that keeps the context.
+            # Unknown code may register a cleanup or read the attempt, and so may an object that
+            # keeps the context.
             is_known = is_adapter(called) or (helper and not issubclass(type(called), type))
-            self._may_clean_up |= not is_known
+            if not is_known:
+                self._may_clean_up = True
+                self._attempts.add(False)
         if replacement_for(called, len(node.args) + len(node.keywords)):
             self._has_reads = True
         elif helper is not None:

@@ -101,6 +101,7 @@ class Run:
         self.order = Order(self.branches)
         self.in_threads = False
         self.is_in_handler = True  # false while only the middleware around it runs
+        self.only_logs_attempt = False  # as the handler's source shows
         self._began_s = clock.now_s()
         self.raised = Raised(held, self.journal)
         self.unwind: Callable[[], object] = lambda: None

@@ -197,7 +197,8 @@ def app(body):
 def findings_of(registry):
     """A scan that crashes finds nothing, which must not count as a pass."""
     with capture_logs() as logs:
-        found = [text for handler in registry for texts in findings_in(handler) for text in texts]
+        scans = map(findings_in, registry)
+        found = [text for one in scans for text in (*one.mistakes, *one.warnings)]
     assert not logs
     return found
 

@@ -1,6 +1,7 @@
 """A handler may log `ctx.attempt`, and do nothing else with it outside a step."""
 
 import logging
+import operator
 
 import pytest
 
@@ -53,8 +54,14 @@ async def twice_in_a_line(ctx):
     await ctx.step(act, ctx.attempt, log.info(ctx.attempt))
 
 
+async def in_unknown_code(ctx):
+    log.info(ctx.attempt)
+    await ctx.step(act, operator.attrgetter("attempt")(ctx))
+
+
 @pytest.mark.parametrize(
-    "body", [in_a_step, in_a_variable, in_a_branch, in_a_condition, twice_in_a_line]
+    "body",
+    [in_a_step, in_a_variable, in_a_branch, in_a_condition, twice_in_a_line, in_unknown_code],
 )
 async def test_any_other_use_ends_the_task(app, body):
     await app.deploy(body)
