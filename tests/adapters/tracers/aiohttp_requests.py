@@ -36,14 +36,14 @@ async def ask(path):
 
 
 @pytest.mark.parametrize(
-    ("path", "in_step", "parks", "requests"),
+    ("path", "in_step", "fails", "requests"),
     [
         ("/chat/completions", False, True, 1),
         ("/chat/completions", True, False, 1),
         ("/orders", False, False, 2),
     ],
 )
-async def test_a_replay_repeats_no_model_request(cluster, path, in_step, parks, requests):
+async def test_a_replay_repeats_no_model_request(cluster, path, in_step, fails, requests):
     agent = Agent(strict=True)
 
     @agent.task()
@@ -55,7 +55,8 @@ async def test_a_replay_repeats_no_model_request(cluster, path, in_step, parks, 
     cluster.work(agent)
     handle = await work.submit()
     await cluster.advance(120)
-    assert ("outside a step" in (await handle.info()).parked, len(received)) == (parks, requests)
+    error = (await handle.info()).last_error
+    assert ("outside a step" in error, len(received)) == (fails, requests)
 
 
 @pytest.mark.parametrize("fault", ["refuse", "drop"])
