@@ -26,6 +26,10 @@ def _client(library: str, method: str) -> Test:
     return lambda found: hasattr(found, method) or found.__module__.split(".")[0] != library
 
 
+def _keeps_check(create_autospec: Any) -> bool:
+    return "_checksig_" in create_autospec(lambda: None).__globals__
+
+
 def _makes(name: str) -> Test:
     return lambda found: f"{(kind := type(found())).__module__}.{kind.__name__}" == name
 
@@ -139,6 +143,10 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
     },
     "a transaction step may not notice that SQLite is in autocommit mode": {
         "aiosqlite:Connection._conn": exists,
+    },
+    "an autospec mock of a step may lose its name and return type": {
+        "unittest.mock:_check_signature": uses("_mock_check_sig"),
+        "unittest.mock:create_autospec": _keeps_check,
     },
     "open streams may delay the web server's shutdown": {
         "uvicorn.server:Server": uses("servers", "server_state"),

@@ -36,6 +36,7 @@ from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.worker import Worker
 from coord.client import ClaimedTask, Client
+from coord.client.types import SparedTask
 from coord.common.causes import ReturnCause
 from coord.common.released_messages import STAYS, UNUSABLE
 
@@ -179,7 +180,7 @@ class ReleaseRunner:
             if process.has_ended:
                 return Unhandled("the process of its release has ended", delay_ms=_RETURN_MS)
             if manifest.is_spared:  # a newer run may have been moved to it
-                held.claim = held.claim._replace(is_spared=True)
+                held.claim = SparedTask(*held.claim)
             ending = await process.run(held, services)
         finally:
             self._turns.leave(key, process)

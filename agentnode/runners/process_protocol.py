@@ -24,6 +24,7 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.handler.workflow_input import Page
 from coord.client import LimitBudget, Rate
+from coord.client.types import SparedTask
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition, WorkflowPart
 
 _BYTES = ("payload", "checkpoint")
@@ -51,7 +52,7 @@ def results_from_json(page: list[Any]) -> Page:
 
 
 def claim_to_json(claim: ClaimedTask) -> dict[str, Any]:
-    fields = claim._asdict()
+    fields = {**claim._asdict(), "is_spared": claim.is_spared}
     fields["labels"] = dict(claim.labels)
     fields["resources"] = dict(claim.resources)
     fields["gang"] = None if claim.gang is None else asdict(claim.gang)
@@ -72,7 +73,8 @@ def claim_from_json(fields: dict[str, Any]) -> ClaimedTask:
         "handover": left and _handover_from_json(left),
         "workflow": None if place is None else WorkflowPart.FromString(place),
     }
-    return ClaimedTask(**{**fields, **known, **joined})
+    fields = {**fields, **known, **joined}
+    return (SparedTask if fields.pop("is_spared") else ClaimedTask)(**fields)
 
 
 def entry_to_json(entry: JournalEntry | None) -> dict[str, Any] | None:

@@ -203,7 +203,17 @@ class ClaimedTask(NamedTuple):
     is_bound: bool = False  # that release has created the task, so newer code must not run it
     under_lock: bool = False  # a caller's lock waits for this attempt if it is interrupted
     has_retry_policy: bool = False  # it was given a retry option, even one that is the default
-    is_spared: bool = False  # an earlier release has begun the run, so new refusals do not apply
+
+    @property
+    def is_spared(self) -> bool:
+        """Whether an earlier release has begun the run, so that new refusals do not apply."""
+        return type(self) is SparedTask
+
+
+class SparedTask(ClaimedTask):
+    """The claim of a spared run. A new field would break the programs that unpack a claim."""
+
+    __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)

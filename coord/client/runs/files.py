@@ -15,7 +15,7 @@ from google.protobuf import json_format
 
 from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.runs.recordings import Recording, RecordingError
-from coord.client.types import ClaimedTask, Gang
+from coord.client.types import ClaimedTask, Gang, SparedTask
 from coord.common.textfiles import read_text
 from coord.pb.workflow_pb2 import WorkflowPart
 
@@ -125,7 +125,7 @@ def encode_recording(recording: Recording) -> bytes:
     claim, place = recording.claim, recording.claim.workflow
     fields = {
         **recording._asdict(),
-        "task": claim._asdict(),
+        "task": {**claim._asdict(), "is_spared": claim.is_spared},
         "workflow": place and json_format.MessageToDict(place, preserving_proto_field_name=True),
         "handover": claim.handover and claim.handover._asdict(),
         "journal": [
@@ -190,7 +190,8 @@ def _checksum(run: object) -> str:
 
 
 def _recording(run: _Run) -> Recording:
-    claim = ClaimedTask(**dict(run.task), lease_ttl_ms=0)
+    fields = dict(run.task)
+    claim = (SparedTask if fields.pop("is_spared") else ClaimedTask)(**fields, lease_ttl_ms=0)
     if run.workflow is not None:
         place = json_format.ParseDict(run.workflow, WorkflowPart(), ignore_unknown_fields=True)
         if any(one.left_out or one.count > max(1, len(one.results)) for one in place.inputs):

@@ -19,7 +19,7 @@ from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.needs import needs_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.errors import NotFoundError
-from coord.client.types import ClaimedTask, TaskState
+from coord.client.types import ClaimedTask, SparedTask, TaskState
 from coord.common.journal_keys import RESTART_HINT
 from coord.common.pointers import TOO_LARGE_TO_SHOW, is_pointer
 from coord.pb import history_pb2
@@ -204,7 +204,7 @@ async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Re
     if first.input_incomplete or given == TOO_LARGE_TO_SHOW:
         raise RecordingError(not_kept("its input"))
     attempt = max(1, run.attempt)
-    claim = ClaimedTask(
+    claim = SparedTask(  # the run history does not record whether it was
         *(task_id, run.queue, run.type, details.input, run.revision + 1, attempt, attempt, 0),
         labels=run.labels,
         lost_leases=sum(one.outcome == "lost" for one in details.attempts),
@@ -213,7 +213,6 @@ async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Re
         feature_level=first.feature_level,
         claimed_unix_ms=run.finished_unix_ms,
         submitted_unix_ms=run.submitted_unix_ms,
-        is_spared=True,  # the run history does not record it
     )
     found = Recording(claim, run.state, details.result, run.error, lacks_baggage=True)
     return found.with_journal(details.steps) if details.steps else found

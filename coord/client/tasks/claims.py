@@ -32,7 +32,7 @@ from coord.client.transport.errors import (
     SessionExpiredError,
 )
 from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
-from coord.client.types import ClaimedTask
+from coord.client.types import ClaimedTask, SparedTask
 from coord.common import clock
 from coord.common.records import dataclass
 from coord.core.base.levels import SPARING_LEVEL
@@ -246,7 +246,8 @@ def claimed_task(
 ) -> ClaimedTask:
     """Return the task in the form that users see."""
     labels, resources, seed = task.labels, task.resources, task.trace_seed
-    return ClaimedTask(
+    is_spared = task.is_spared or task.feature_level < SPARING_LEVEL
+    return (SparedTask if is_spared else ClaimedTask)(
         task.task_id,
         task.queue,
         task.type,
@@ -288,7 +289,6 @@ def claimed_task(
         task.is_bound,
         task.under_lock,
         task.has_retry_policy,
-        task.is_spared or task.feature_level < SPARING_LEVEL,
     )
 
 

@@ -62,7 +62,7 @@ def imported_late(url):
 
 
 @pytest.mark.parametrize("ask", [bedrock, plain, no_model, imported_late])
-async def test_a_replay_parks_before_a_model_request(cluster, server, ask):
+async def test_a_model_request_outside_a_step_is_made_once(cluster, server, ask):
     url, bodies = server
 
     async def work(ctx: Context):
@@ -71,5 +71,5 @@ async def test_a_replay_parks_before_a_model_request(cluster, server, ask):
 
     handle = await start(cluster, work)
     await cluster.advance(120)
-    is_parked = "outside a step" in (await handle.info()).parked
-    assert (is_parked, len(bodies)) == ((False, 2) if ask is no_model else (True, 1))
+    has_failed = "outside a step" in (await handle.info()).last_error
+    assert (has_failed, len(bodies)) == ((False, 2) if ask is no_model else (True, 1))
