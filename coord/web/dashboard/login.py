@@ -29,6 +29,8 @@ _LOGIN_BYTES: Final = 65_536
 _FRESH_S: Final = 30.0
 _MAX_IDENTITIES: Final = 1_000
 _WHOAMI_TIMEOUT_MS: Final = 1_000
+# A node takes half a second to reject an unknown token, and a new client shows it twice.
+_REJECTION_TIMEOUT_MS: Final = 5_000
 _OWN_PAGE: Final = re.compile(r"([a-z][a-z-]*(/[a-z][a-z-]*)*)?([?#][!-~]*)?")
 
 
@@ -89,7 +91,7 @@ async def show(request: Request) -> Response:
         return form(visit, "")
     try:
         async with visit.web.clients.use(token, visit.settings.namespace) as client:
-            identity = await client.auth.whoami(timeout_ms=_WHOAMI_TIMEOUT_MS)
+            identity = await client.auth.whoami(timeout_ms=_REJECTION_TIMEOUT_MS)
     except UnauthenticatedError:
         return form(visit, f"{EXPIRED} Log in again.")
     except CoordError:
