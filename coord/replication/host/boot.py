@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -20,6 +21,7 @@ from coord.storage.wal import (
     DataDirectory,
     FileSystem,
     JoinState,
+    PeerRun,
     PeerRunsFile,
     SnapshotStore,
     Standing,
@@ -49,6 +51,15 @@ class OpenStorage:
     def check_in_place(self) -> None:
         """Raise DataDirectoryLostError if the directory is gone, or OSError if that is unclear."""
         self.directory.check_in_place(lambda: self.writer.active_segment)
+
+    def store_peer_runs(self, runs: Mapping[str, PeerRun]) -> None:
+        """See `PeerRunsFile.store`. Raises DataDirectoryLostError if that is why it fails."""
+        try:
+            self.peer_runs.store(runs)
+        except StorageError:
+            with contextlib.suppress(OSError):
+                self.check_in_place()
+            raise
 
     def note_clean_stop(self) -> None:
         """Record where the WAL ends, if no write to it is pending. Nothing may be written to

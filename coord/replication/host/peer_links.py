@@ -55,7 +55,7 @@ class PeerLinks:
             wall_ms=wall_ms,
             acknowledged=self._acknowledged_index,
         )
-        self._keeper = RunsKeeper(storage.peer_runs.store, self._known_runs, failed, log)
+        self._keeper = RunsKeeper(storage.store_peer_runs, self._known_runs, failed, log)
         self.transport = PeerTransport(
             config.self_id,
             config.cluster_id,
