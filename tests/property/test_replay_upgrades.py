@@ -5,12 +5,17 @@ import pytest
 
 from agentnode.replay.reader.past import DefaultPast
 from agentnode.replay.reader.slots import Slots
+from agentnode.replay.strict.application import Application
 from tests.edit_search.oracle.library import remove_files
 from tests.support import upgrade_trials
 from tests.support.old_build import LAST_COMMIT, extract, why_missing
 
 pytestmark = pytest.mark.slow
 
+PROGRAMS = (
+    "tests.edit_search.oracle.",
+    *(f"tests.support.{one}" for one in ("handler_programs", "replay_trials", "upgrade_trials")),
+)
 SEEDS = (*range(10), 49)
 PARKED = {("Story", 49)}  # it has acted on a failure that the default rules retry
 
@@ -21,6 +26,19 @@ def release(tmp_path_factory):
         pytest.skip(why)
     yield extract(LAST_COMMIT, tmp_path_factory.mktemp("release"))
     remove_files()
+
+
+@pytest.fixture(autouse=True)
+def only_the_programs_modules(monkeypatch):
+    """The search for objects that outlive a run is bounded, so its result depends on the size of
+    the application. The release's process lacks the other tests that this one has imported."""
+    namespaces = Application._namespaces
+
+    def of_programs(self):
+        own, *others = namespaces(self)
+        return iter([own, *(one for one in others if one["__name__"].startswith(PROGRAMS))])
+
+    monkeypatch.setattr(Application, "_namespaces", of_programs)
 
 
 @pytest.fixture(scope="module")

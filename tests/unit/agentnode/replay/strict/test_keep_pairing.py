@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -129,14 +130,21 @@ def spell(prompt: str, name: str) -> str:
 
 @pytest.mark.slow
 async def test_each_thread_gets_its_own_outcome(app):
+    loop = asyncio.get_running_loop()
+
     def in_threads(ctx, prompt, names):
-        with ThreadPoolExecutor(3) as pool:
-            results = list(pool.map(lambda name: ctx.step(spell, prompt, name), names))
+        # Virtual time stands still for an executor's job, but would race past the pool's threads.
+        ended = threading.Event()
+        loop.call_soon_threadsafe(loop.run_in_executor, None, ended.wait)
+        try:
+            with ThreadPoolExecutor(3) as pool:
+                results = list(pool.map(lambda name: ctx.step(spell, prompt, name), names))
+        finally:
+            ended.set()
         ctx.wait("go")
         return results
 
     async def until(state):
-        """Virtual time does not wait for the threads of a pool."""
         while not (task := await app.get()).parked and task.state.name not in (state, "DEAD"):
             await app.cluster.advance(10)
 
