@@ -82,8 +82,8 @@ class Cluster:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
-        The call first waits up to the timeout until another member has a complete copy of the run
-        history. `force` skips that, and loses the runs that only this node has.
+        The call first waits until another member has a complete copy of the run history. `force`
+        skips that, and loses the runs that only this node has.
 
         Raises NotFoundError for an unknown node, and FailedPreconditionError if there is no such
         copy or the cluster would lose its quorum. The call is not retried if its outcome is

@@ -222,7 +222,8 @@ async def _verdict(
             # By its code, because a scenario may declare its handlers again in each run.
             key = handler.name, getattr(handler.function, "__code__", None)
             if key not in setup.scans:
-                setup.scans[key] = [text for texts in findings_in(handler) for text in texts]
+                found = findings_in(handler)
+                setup.scans[key] = [*found.mistakes, *found.warnings]
             problems += [f"unsafe code: {text}" for text in setup.scans[key]]
         problems += [f"unsafe code: {text}" for text in injector.unsafe]
     if error is None and problems:
