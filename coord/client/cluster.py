@@ -201,17 +201,18 @@ class Cluster:
         """Remove a member and return the remaining ones. A leader transfers leadership first, and
         the removed node shuts down.
 
-        The call first waits until another member has a complete copy of the run
-        history. `force` skips that, and loses the runs that only this node has.
+        The call first waits until another member has a complete copy of the run history. `force`
+        skips that, and loses the runs that only this node has. The timeout applies to that wait and
+        to the removal separately.
 
         Raises NotFoundError for an unknown node, and FailedPreconditionError if there is no such
         copy or the cluster would lose its quorum. The call is not retried if its outcome is
         unknown; check `members` in that case.
         """
+        if not force:  # while a member is down, the check alone can use up a short timeout
+            await wait_for_history_copy(self, node_id, self._core.deadline(timeout_ms).remaining_ms)
         request = pb.RemoveMemberRequest(id=node_id)
         deadline = self._core.deadline(timeout_ms)
-        if not force:
-            await wait_for_history_copy(self, node_id, deadline.remaining_ms)
         return await self._when_possible(
             lambda: self._core.caller.call(
                 REMOVE_MEMBER, request, deadline, repeatable=False, wait_ms=deadline.remaining_ms

@@ -83,7 +83,8 @@ class Cluster:
         the removed node shuts down.
 
         The call first waits until another member has a complete copy of the run history. `force`
-        skips that, and loses the runs that only this node has.
+        skips that, and loses the runs that only this node has. The timeout applies to that wait and
+        to the removal separately.
 
         Raises NotFoundError for an unknown node, and FailedPreconditionError if there is no such
         copy or the cluster would lose its quorum. The call is not retried if its outcome is
