@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from coord.client import Client, UnauthenticatedError
+from coord.client.transport.discovery import Discovery
 from coord.node.config import load_config
 from coord.node.node import Node
-from coord.node.rpc.authentication import Authenticator
 from coord.security.authority import Signed
 from coord.security.credentials import Credentials
 from coord.security.identity import Holder
@@ -111,11 +111,11 @@ async def test_nobody_but_a_node_forwards(cluster: SecureCluster) -> None:
 @pytest.mark.slow
 async def test_a_revoked_client_does_not_probe_before_each_call(cluster, monkeypatch):
     """The node throttles a connection after some failed attempts, and calls then only time out."""
-    refused, paths = Authenticator._refused, []
+    check_again, probed = Discovery._check_again, []  # the search for a leader also probes
     monkeypatch.setattr(
-        Authenticator,
-        "_refused",
-        lambda self, call, error: paths.append(call.path) or refused(self, call, error),
+        Discovery,
+        "_check_again",
+        lambda self, address: probed.append(address) or check_again(self, address),
     )
     address, roots = cluster.endpoints[0], cluster.certificates.authority.pem
     async with Client(address, credentials=Credentials(ADMIN.text, roots)) as admin:
@@ -127,4 +127,4 @@ async def test_a_revoked_client_does_not_probe_before_each_call(cluster, monkeyp
             for _ in range(8):
                 with pytest.raises(UnauthenticatedError):
                     await ann.kv.get("k")
-    assert paths.count("/coord.v1.Cluster/NodeStatus") < 4, paths
+    assert probed == []

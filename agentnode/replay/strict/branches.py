@@ -116,7 +116,9 @@ class NumberedBranches(Branches):
         named = {one.ident: one.name for one in threading.enumerate()}
         for thread, state in thread_states():
             is_own = thread == self.thread or thread in self._threads
-            is_new = thread not in older and not named.get(thread, "").startswith("task-")
+            # `threading` lists no ID for a thread that is starting, or that a library made itself.
+            is_new = thread not in older and (thread in named or None in named)
+            is_new = is_new and not named.get(thread, "").startswith("task-")
             if not (is_own or is_new or state.is_of_pool()):
                 continue
             if state.is_inside(_GATE):

@@ -1,8 +1,9 @@
 """`--keep` gives each changed call its own outcome, or leaves the run parked."""
 
+import _thread
 import asyncio
+import os
 import random
-import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -128,23 +129,30 @@ def spell(prompt: str, name: str) -> str:
     return act(name)
 
 
-@pytest.mark.slow
-async def test_each_thread_gets_its_own_outcome(app):
-    loop = asyncio.get_running_loop()
+@pytest.fixture
+def foreign_thread():
+    """A library's thread that `threading` does not know, and that is blocked in a system call."""
+    reading, writing = os.pipe()
 
+    def read():
+        os.read(reading, 1)
+        os.close(reading)
+
+    _thread.start_new_thread(read, ())
+    yield
+    os.close(writing)
+
+
+@pytest.mark.slow
+async def test_each_thread_gets_its_own_outcome(app, foreign_thread):
     def in_threads(ctx, prompt, names):
-        # Virtual time stands still for an executor's job, but would race past the pool's threads.
-        ended = threading.Event()
-        loop.call_soon_threadsafe(loop.run_in_executor, None, ended.wait)
-        try:
-            with ThreadPoolExecutor(3) as pool:
-                results = list(pool.map(lambda name: ctx.step(spell, prompt, name), names))
-        finally:
-            ended.set()
+        with ThreadPoolExecutor(3) as pool:
+            results = list(pool.map(lambda name: ctx.step(spell, prompt, name), names))
         ctx.wait("go")
         return results
 
     async def until(state):
+        """Virtual time does not wait for the threads of a pool."""
         while not (task := await app.get()).parked and task.state.name not in (state, "DEAD"):
             await app.cluster.advance(10)
 
