@@ -317,7 +317,7 @@ class Invariants:
         if node.leads() and node.uncommitted_changes() > 1:
             raise Violation(f"{node.node_id} has overlapping changes of the members under way")
 
-    def removed(self, node: SimNode) -> bool:
+    def removed(self, node: SimNode, nodes: Iterable[SimNode]) -> bool:
         """Return whether a running node may take itself for removed: a committed list omits it, and
         is not older than the committed list by which the node counts."""
         since = 0
@@ -325,9 +325,15 @@ class Invariants:
             own = node.membership.index
             term, _ = self.memberships.get(own, (-1, ()))
             since = own if node.replica.log.term_at(own) in (term, None) else 0  # None: compacted
+        lists = {index: members for index, (_, members) in self.memberships.items()}
+        for one in nodes:  # during a long replay, no node may have applied a committed list yet
+            if not isinstance(one, HardenedNode) or one.replica is None:
+                continue
+            if 0 < one.membership.index <= one.commit_index:
+                lists.setdefault(one.membership.index, one.membership.members)
         return any(
             index >= since and all(member.node_id != node.node_id for member in members)
-            for index, (_, members) in self.memberships.items()
+            for index, members in lists.items()
         )
 
     # The end

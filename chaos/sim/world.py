@@ -438,7 +438,8 @@ class World:
         self.faults.restart_later(node)
 
     def node_failed(self, node: SimNode, error: Exception) -> None:
-        is_removed = isinstance(error, RemovedFromClusterError) and self.invariants.removed(node)
+        is_told = isinstance(error, RemovedFromClusterError)
+        is_removed = is_told and self.invariants.removed(node, self.nodes.values())
         self.kill(node, power_loss=False)
         if is_removed:
             self.note(f"{node.node_id} stopped itself: {error}")

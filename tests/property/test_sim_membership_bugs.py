@@ -15,6 +15,7 @@ from chaos.sim.raft import world
 from chaos.sim.raft.plan import ACTOR, FOLLOWER, SUBJECT, empty_plan, raft_plan
 from chaos.sim.rare_states import RareState
 from chaos.sim.runner import run_one
+from chaos.sim.swarm import swarm_plan
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.membership import join_protocol
 from tests.support.membership_bugs import BUGS
@@ -128,6 +129,14 @@ def test_a_membership_bug_is_caught(name: str) -> None:
             return
         seen.add(failure)
     pytest.fail(f"not caught; instead: {seen}")
+
+
+def test_a_removal_counts_before_any_node_has_applied_it() -> None:
+    assert run_one(swarm_plan(886891995243, nodes=5, level=14)).failure is None
+
+
+def test_a_healed_disk_gets_time_for_a_long_backlog() -> None:
+    assert run_one(raft_plan(886891995337, nodes=4, level=15)).failure is None
 
 
 def test_a_node_that_is_never_admitted_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -113,6 +113,7 @@ class Operator:
         deadline, writes = stage.clock.now + PROGRESS_S + _SYNCS_TO_JOIN * sync_s, 0
         while not self._begin(Promote(name), name):
             if stage.clock.now >= deadline:
+                self._copy_backlog(name, sync_s)
                 break
             if writes >= _WRITES_TO_JOIN and not node.takes_part():
                 raise Violation(f"{name} keeps up with steady writes, but does not finish joining")
@@ -129,6 +130,16 @@ class Operator:
             stage.kill(node, power_loss=True)
             stage.start(node)
         stage.serve([])
+
+    def _copy_backlog(self, name: str, sync_s: float) -> None:
+        """Heal a disk that could not keep up, and wait for as long as its node makes progress. Its
+        backlog can be longer than the time limit of `serve` allows for."""
+        stage, seen = self._stage, -1
+        node, goal = stage.replicas[name], stage.ledger.last_index
+        node.heal()
+        while seen < node.applied_index < goal:
+            seen = node.applied_index
+            stage.wait(2 * sync_s)  # a slow write and its sync may still be under way
 
     def remove_deposed_leader(self, writes: int) -> None:
         """Remove a leader whose last writes and change of members were lost. Check that it stops
