@@ -49,7 +49,7 @@ class BaseContext:
         self._process = os.getpid()
         self._attempt, self._fencing_token = claim.attempt, claim.fencing_token
         self._handover = claim.handover
-        self._run = run or Run(held, services, rule_set(strict=False))
+        self._run = run or Run(held, services, rule_set())
         if claim.handover is not None and claim.handover.locks:
             Locks.of(self._run)  # the code may no longer have their blocks
         knows_its_step.set(True)

@@ -21,7 +21,6 @@ from agentnode.handler.cells import Declarations
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.ownership.owners import Owners, StoredName
-from agentnode.replay.choosing import rule_set
 from agentnode.replay.journal.inputs.capture import Redact
 from agentnode.replay.journal.source import source_mark
 from coord.client import AppVersion, Client, Delivery, TaskSpec
@@ -114,7 +113,6 @@ class Handler:
     state_keys: StateKeys | None = None
     middleware: tuple[Callable[..., Any], ...] = ()
     record_inputs: bool | Redact = False
-    strict: bool = False  # its new runs follow the strict replay rules
 
     def call(self, given: Input, context: object) -> Any:
         """Call the function, and return what it returns: a coroutine if the handler is one. Raises
@@ -202,12 +200,13 @@ class RegistryForm:
 class Registry:
     """A worker's handlers, by task type. See `Agent` for `version` and `on_change`."""
 
-    def __init__(
-        self, *, version: str | None = "", on_change: Literal["park", "rerun"] = "park"
-    ) -> None:
-        if on_change not in ("park", "rerun"):
-            raise ValueError(f"on_change must be 'park' or 'rerun', not {on_change!r}")
-        self._parks = on_change == "park"
+    def __init__(self, *, version: str | None = "", on_change: Literal["park"] = "park") -> None:
+        if on_change != "park":
+            raise ValueError(
+                f"on_change={on_change!r} is no longer supported, because a changed run is always"
+                " parked. Remove the argument, and rerun single runs with `coord task resolve"
+                " --rerun`"
+            )
         if not isinstance(version, str | None):
             raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
@@ -215,7 +214,6 @@ class Registry:
         self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
         self._record_inputs: bool | Redact = False  # likewise
         self._events_topic = ""  # likewise
-        self._strict = False  # likewise
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
         self._declarations = Declarations()
@@ -283,11 +281,7 @@ class Registry:
                 )
         if self._record_inputs:
             handler = replace(handler, record_inputs=self._record_inputs)
-        if self._strict:
-            handler = replace(handler, strict=True)
-        rule_set(self._strict)  # imports the rules now, so that no event loop waits for that
-        if self._parks:
-            handler = replace(handler, source=source_mark(handler.function, self.version))
+        handler = replace(handler, source=source_mark(handler.function, self.version))
         if handler.name in self._handlers:
             self._withdraw("task", handler.name)
             self._by_type = {n: one for n, one in self._by_type.items() if one.name != handler.name}
@@ -332,11 +326,6 @@ class Registry:
         if queue in self._by_type:
             return self._by_type[queue]
         return next(iter(self._handlers.values())) if len(self._handlers) == 1 else None
-
-    @property
-    def _is_default_agent(self) -> bool:
-        """True for an `Agent` on the default rules. A plain registry has no `strict` option."""
-        return not self._strict and any(one.declaration is not None for one in self)
 
     @property
     def types(self) -> list[str]:

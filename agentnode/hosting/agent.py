@@ -45,7 +45,7 @@ _EXPECTED = (CoordError, ClusterUnreachableError, WorkerRefusedError, StoreError
 class Agent(_RegistryHolder):
     """An application's tasks and workflows. Declare tasks with the `@agent.task(...)` decorator:
 
-        agent = Agent(strict=True)
+        agent = Agent()
 
         @agent.task(queue="mail", retry=Retry(5))
         async def send(ctx: Context, address: str, text: str) -> str: ...
@@ -57,9 +57,8 @@ class Agent(_RegistryHolder):
     agent's tasks. With a `version`, each run stays on workers of the version that started it; see
     docs/guides/deploying.md.
 
-    With `strict`, a replay must make exactly the calls that its run has recorded, or the run is
-    parked. Use it for all new applications. Without it, a run is parked if new code changes a step
-    that the outside world may have acted on; with `on_change="rerun"`, that step runs again.
+    A replay must make exactly the calls that its run has recorded, or the run is parked; see
+    docs/reference/replay-rules.md. `strict` and `on_change` accept only their defaults.
 
     `middleware` lists generator functions that run around submits, attempts, steps and effects,
     outermost first; see docs/guides/middleware.md.
@@ -77,21 +76,20 @@ class Agent(_RegistryHolder):
         *,
         queue: str = "default",
         version: str | None = "",
-        on_change: Literal["park", "rerun"] = "park",
+        on_change: Literal["park"] = "park",
         middleware: Iterable[Middleware] = (),
         record_inputs: bool | Callable[[str, dict[str, Any]], dict[str, Any] | None] = False,
         events_topic: str = "",
-        strict: bool = False,
+        strict: Literal[True] = True,
     ) -> None:
-        if not isinstance(strict, bool):
-            raise TypeError(f"strict must be True or False, not {strict!r}")
-        if strict and on_change == "rerun":
+        if strict is not True:
             raise ValueError(
-                'on_change="rerun" conflicts with strict=True, under which a changed run is parked.'
-                " Remove on_change, and rerun single runs with `coord task resolve --rerun`"
+                f"strict={strict!r} is no longer supported, because every new run follows the"
+                " strict replay rules. Remove the argument, and correct what `agentnode check`"
+                " reports"
             )
         self.registry = Registry(version=version, on_change=on_change)
-        self.registry._strict = self.registry._owners.is_strict = strict
+        self.registry._owners.is_strict = True
         self.registry._middleware = checked_middleware(middleware)
         self.registry._record_inputs = checked_setting(record_inputs)
         self.registry._events_topic = checked_topic(events_topic)
@@ -100,8 +98,8 @@ class Agent(_RegistryHolder):
 
     @property
     def strict(self) -> bool:
-        """Whether the agent's new runs follow the strict replay rules."""
-        return self.registry._strict
+        """Always true."""
+        return True
 
     def run(
         self,
@@ -431,7 +429,7 @@ class Agent(_RegistryHolder):
         task: PlainTask[..., Any] | CoroutineTask[..., Any]
         task = kind(function, signature, self._connections, found, aliases, version, middleware)
         task._owners = self.registry._owners
-        task._strict_handler = function if self.strict else None
+        task._strict_handler = function
         return task
 
 

@@ -207,18 +207,15 @@ class Check:
                 (report.dead if is_dead else report).add(task_id, task_type, found)
 
     async def _check_strict_rules(self) -> None:
-        report, is_strict = self.report, self.registry._strict
+        report = self.report
         for found in map(findings_in, self.registry):
-            (report.errors if is_strict else report.warnings).extend(found.mistakes)
+            report.errors += found.mistakes
             report.warnings += found.warnings
-        for one in (
-            rejections_in(self.registry) if is_strict or self.registry._is_default_agent else ()
-        ):
-            if is_strict and one.is_certain:
-                report.errors.append(f"{one.place}: a strict run stops here: {one.text}")
+        for one in rejections_in(self.registry):
+            if one.is_certain:
+                report.errors.append(f"{one.place}: a run stops here: {one.text}")
             else:
-                verb = "would" if one.is_certain else "may"
-                report.warnings.append(f"{one.place}: strict=True {verb} reject this: {one.text}")
+                report.warnings.append(f"{one.place}: a run may stop here: {one.text}")
 
     async def _check_owners(self) -> bool:
         """Return whether a declaration may be moving to another queue."""

@@ -85,7 +85,7 @@ async def serve(
         os.environ[VARIABLE] = ",".join(client.endpoints)  # handlers submit tasks there, too
         keeper = None
         if keeps_apart:
-            if (registry := getattr(runner, "registry", None)) is not None and registry._strict:
+            if getattr(runner, "registry", None) is not None:
                 mark_subprocesses()
             nodes = ",".join(client.endpoints)
             keeper = KeeperProcess(

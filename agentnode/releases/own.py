@@ -97,11 +97,6 @@ def own_release(
     """Read the application's source, for a worker of these queues. Raises LoadError."""
     from agentnode.releases.project import IGNORE_FILE, Project  # slow to import
 
-    if not registry._strict:
-        raise LoadError(
-            "keeping releases needs Agent(strict=True), because the default rules can miss that a"
-            " run does not fit new code"
-        )
     if registry.version:
         raise LoadError(
             "an agent with a version cannot keep releases, because its runs stay on the workers of"

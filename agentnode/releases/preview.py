@@ -50,8 +50,8 @@ class Fallbacks:
         return self._judged[release]
 
     async def _judge(self, release: str) -> Fallback:
-        if not self._registry._strict or self._registry.version:
-            return Fallback("only a strict agent without a version can keep releases")
+        if self._registry.version:
+            return Fallback("only an agent without a version can keep releases")
         try:
             if any(
                 one.name == release and one.retired

@@ -1,8 +1,5 @@
-"""The choice of a run's replay rules. A run keeps the format that it began with, whichever worker
-continues it, so the handler's setting decides that only while the journal has no call. A strict
-handler continues a journal of the default rules through `reader/`.
-
-Only this module imports `default/`, so a process with only strict handlers never loads it."""
+"""The choice of a run's replay rules. A run keeps the format that it began with, so `reader/`
+continues a journal of the former default rules."""
 
 from __future__ import annotations
 
@@ -12,13 +9,11 @@ from functools import partial
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import ClaimedTask, JournalEntry
 from agentnode.base.services import ContextServices
-from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.store import Journal
 from agentnode.replay.reader.past import has_plain_calls
 from agentnode.replay.reader.rules import ReaderRules
-from agentnode.replay.strict.dry_run import StrictDryRun
 from agentnode.replay.strict.records import uses_strict_rules
 from agentnode.replay.strict.rules.matching import StrictRules
 
@@ -44,22 +39,9 @@ def _is_strict(entries: Sequence[JournalEntry], wait_key: str) -> bool | None:
 
 
 def rule_set(
-    strict: bool, source: str = "", handler: object = None, recorded: bool | None = None
+    source: str = "", handler: object = None, recorded: bool | None = None
 ) -> Callable[[Run], Rules]:
-    """Return the function that gives a run its rules. `strict` is the handler's setting, and
-    `recorded` says whether the journal is strict."""
-    if strict or recorded:
-        rules = ReaderRules if recorded is False else StrictRules
-        return partial(rules, source=source, handler=handler)
-    from agentnode.replay.default.rules import DefaultRules
-
-    return partial(DefaultRules, source=source)
-
-
-def dry_run_class(strict: bool, recorded: bool | None) -> type[DryRun]:
-    """Return the class of an offline replay under the same rules."""
-    if strict or recorded:
-        return StrictDryRun
-    from agentnode.replay.default.dry_run import DefaultDryRun
-
-    return DefaultDryRun
+    """Return the function that gives a run its rules. `recorded` says whether the journal is
+    strict."""
+    rules = ReaderRules if recorded is False else StrictRules
+    return partial(rules, source=source, handler=handler)

@@ -53,7 +53,7 @@ from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import composed, parts_of
-from agentnode.replay.choosing import rule_set
+from agentnode.replay.choosing import follows_strict_rules, rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.runners import sentinels
 from agentnode.runners.command_protocol import Dialogue, is_request
@@ -99,7 +99,6 @@ class ExecRunner:
         self._dialogue = dialogue
         self._roles = tuple(roles)
         self._types = tuple(types)
-        self._rules = rule_set(strict=False)
         self._version = version
         self._kill_after_s = to_ms(kill_after_ms) / 1000
 
@@ -117,7 +116,11 @@ class ExecRunner:
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         held.unsignalled = sentinels.watch(apart=True)
-        run = Run(held, services, self._rules)
+        try:
+            recorded = await follows_strict_rules(held, services)
+        except Exception as error:
+            return from_exception(error, ())
+        run = Run(held, services, rule_set(recorded=recorded))
         return await run.finish(await self._run(run, held, services))
 
     async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:

@@ -196,8 +196,7 @@ def note_handlers(registry: Registry) -> None:
 def run_handler(handler: Handler, run: Run) -> Coroutine[Any, Any, Outcome]:
     """Run one attempt of a handler: see `Runner.run`."""
     warn_of_lost_hooks()
-    if handler.strict:
-        wrap_all_http_clients(checking_requests)
+    wrap_all_http_clients(checking_requests)
     return (_run_coroutine if handler.is_async else _run_in_thread)(handler, run)
 
 
@@ -295,7 +294,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
 
 async def _new_run(handler: Handler, held: HeldTask, services: ContextServices) -> Run:
     recorded = await follows_strict_rules(held, services)
-    run = Run(held, services, rule_set(handler.strict, handler.source, handler.function, recorded))
+    run = Run(held, services, rule_set(handler.source, handler.function, recorded))
     run.permanent = handler.permanent
     if handler.record_inputs:
         warn = partial(services.warnings.warn, held, "inputs")

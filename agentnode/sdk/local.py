@@ -57,7 +57,7 @@ def plain_context(task_name: str, handler: object = None) -> TaskContext:
 def _strict_run(held: HeldTask, services: ContextServices, handler: object) -> Run | None:
     if handler is None:
         return None
-    run = Run(held, services, rule_set(True, "", handler))
+    run = Run(held, services, rule_set("", handler))
     run.only_logs_attempt = True  # a direct call has only one
     return run
 

@@ -16,10 +16,6 @@ from coord.client.transport.retry import Deadline
 
 RETRY_S: Final = 0.5
 _BUSY_REASONS: Final = ("BUSY", "DEADLINE", "DEADLINE_EXCEEDED", "OUTCOME_UNKNOWN", "UNREACHABLE")
-_RECOMMENDATION: Final = (
-    "this agent uses the default replay rules, which can miss a changed run. We recommend"
-    " Agent(strict=True); `agentnode check` lists what it would reject"
-)
 
 
 async def open_session(client: Client, connect_timeout_ms: int) -> None:
@@ -75,12 +71,6 @@ def warn_of_nondeterminism(registry: Registry | None) -> None:
             found = scan(registry, handler)
             for text in (*found.mistakes, *found.warnings):
                 _warn_once(text)
-
-
-def recommend_strict_rules(registry: Registry | None) -> None:
-    """Log the advice for an `Agent` on the default rules."""
-    if registry is not None and registry._is_default_agent:
-        get_logger("agentnode.worker").info(_RECOMMENDATION)
 
 
 @functools.lru_cache(1_000)

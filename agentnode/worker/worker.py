@@ -61,7 +61,6 @@ from agentnode.worker.startup import (
     RETRY_S,
     claim_stored_data,
     keeps_waiting,
-    recommend_strict_rules,
     warn_of_nondeterminism,
 )
 from agentnode.worker.subscribers import serve_subscribers
@@ -223,7 +222,6 @@ class Worker:
         no node responds within `connect_timeout_ms` at startup.
         """
         registry = getattr(self._runner, "registry", None)
-        recommend_strict_rules(registry)
         warn_of_nondeterminism(registry)
         warn_of_lost_hooks()
         remove_leftovers()

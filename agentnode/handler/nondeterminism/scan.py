@@ -110,7 +110,7 @@ class _Scan:
         if self._skipped:
             middleware = filter(None, map(application.source_of, handler.middleware))
             self._may_clean_up |= any(map(_mentions_cleanup, middleware))
-        timeouts = self._timeouts if self._is_durable and handler.strict else ()
+        timeouts = self._timeouts if self._is_durable else ()
         return Findings(
             (*mistakes.values(), *(() if self._may_clean_up else self._skipped)),
             tuple(_TIMEOUT.format(one, handler.name) for one in timeouts),
