@@ -102,7 +102,8 @@ class LeaderAccount:
             return False
         progress = self.current()
         is_full = progress.flows[peer_id].in_flight_bytes >= self._settings.max_in_flight_bytes
-        if is_full or peer_id in progress.snapshots:
+        # Until a transfer begins, each answer would cause an empty append to all waiting peers.
+        if is_full or peer_id in progress.snapshots or peer_id in progress.wants_snapshot:
             return False
         if peer_id not in self._connected or self.is_in_memory(engine.next_index(peer_id)):
             return True
