@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -30,9 +31,13 @@ def test_a_step_that_is_left_out_is_caught(monkeypatch, owner, broken, failure):
     assert any(failure in (failure_of(seed) or "") for seed in range(5))
 
 
-@pytest.mark.slow
 def test_tasks_at_different_depths_do_not_share_the_slots_of_a_key(monkeypatch):
-    plan = make_plan(744923698667, profile="children", level=14).keeping((1, 4))
-    assert run_one(plan).failure is None
-    monkeypatch.setattr(admission, "at_depth", lambda key, depth: key)
-    assert run_one(plan).failure is not None
+    needs = SimpleNamespace(demands=SimpleNamespace(limits=[("model", 1)]))
+    deeper = {admission.DEPTH_LABEL + "model": "1"}
+    tasks = [
+        SimpleNamespace(queue=("", "q"), needs=needs, labels={"tenant": "a"} | depth)
+        for depth in ({}, {}, deeper)
+    ]
+    monkeypatch.setattr(admission, "_running", lambda state: tasks)
+    used = admission._used_of_keys(None, {("", "model"): "tenant"})
+    assert sorted(used.values()) == [1, 2]
