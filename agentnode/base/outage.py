@@ -16,7 +16,7 @@ FIRST_REMINDER_S: Final = 10.0
 LONGEST_S: Final = 600.0
 
 PATIENCE_MS: Final = 600_000
-"""How long a strict run retries a request during an outage."""
+"""How long a run retries a request during an outage."""
 
 _PAUSE_MS: Final = (1_000, 30_000)  # the first and the longest
 _JITTER: Final = 0.2

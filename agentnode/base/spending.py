@@ -32,10 +32,6 @@ knows_its_step: ContextVar[bool] = ContextVar("knows_its_step", default=False)
 metered_budgets: Final[set[str]] = set()
 """The budgets of this process's metered clients, up to about `MAX_METERED_BUDGETS`."""
 MAX_METERED_BUDGETS: Final = 1_024
-UNCOUNTED_CHARGE: Final = (
-    "the handler resumed at a checkpoint and charges outside a step, so the cluster may take the"
-    " charge for a replay and not count it. Charge inside the step that makes the paid call"
-)
 
 
 class Block(Protocol):

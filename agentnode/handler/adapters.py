@@ -27,7 +27,6 @@ from agentnode.interpreter.references import held_elsewhere as held_elsewhere  #
 from agentnode.interpreter.source import definition_of
 from agentnode.replay.calls.observed import EndCall as EndCall  # noqa: PLC0414
 from agentnode.replay.calls.observed import begin_observed
-from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.scope import Scope
 from agentnode.replay.execution.scope import current_step as current_step  # noqa: PLC0414
 from agentnode.replay.journal.call import Kind
@@ -38,6 +37,7 @@ from agentnode.replay.journal.lease_paths import moved as moved  # noqa: PLC0414
 from agentnode.replay.journal.lease_paths import portable as portable  # noqa: PLC0414
 from agentnode.replay.strict.application import is_library
 from agentnode.replay.strict.data import Reader, UnusableError
+from agentnode.replay.strict.dry_run import DryRun
 from agentnode.replay.strict.nodes import CurrentNode
 from agentnode.replay.strict.nodes import Node as Node  # noqa: PLC0414
 from agentnode.replay.strict.rules.matching import StrictRules
@@ -88,7 +88,7 @@ def warn_once(ctx: BaseContext, subject: str, text: str) -> None:
 def warn_of_state(ctx: BaseContext, tool: Any, *, home: str) -> None:
     """Warn if the source of a tool or a node shows state that belongs in `home`. This is no error,
     because the variable may be a cache."""
-    if not is_strict(ctx) or not inspect.isfunction(tool) or is_library(str(tool.__module__), ""):
+    if not inspect.isfunction(tool) or is_library(str(tool.__module__), ""):
         return
     if (definition := definition_of(tool)) is not None:
         for name, line in outer_changes(function := Function(definition, tool)):
@@ -105,16 +105,20 @@ def doubt(ctx: BaseContext, subject: str, text: str) -> None:
     ctx._run.doubt(subject, text)
 
 
-def is_strict(ctx: BaseContext) -> bool:
-    """Return whether this run follows the strict rules."""
-    return ctx._run.rules.is_strict
+def has_legacy_journal(ctx: BaseContext) -> bool:
+    """See `Rules.has_legacy_journal`."""
+    return ctx._run.has_legacy_journal
+
+
+def _rules_of(ctx: BaseContext) -> StrictRules:
+    assert isinstance(ctx._run.rules, StrictRules)
+    return ctx._run.rules
 
 
 def data_digest(ctx: BaseContext, value: object, recorded: Collection[object] = ()) -> str:
-    """Return a digest of what a strict run counts as the data of a value. If another version of
+    """Return a digest of what replay counts as the data of a value. If another version of
     Python has computed one of the `recorded` digests for that data, return that one."""
-    assert isinstance(ctx._run.rules, StrictRules)
-    application, values = ctx._run.rules.application, {"value": value}
+    application, values = _rules_of(ctx).application, {"value": value}
     try:
         data = Reader(application).read(values)
         if application.has_respelled and recorded:
@@ -126,9 +130,9 @@ def data_digest(ctx: BaseContext, value: object, recorded: Collection[object] = 
 
 def snapshot_of(ctx: BaseContext, value: object, tools: dict[str, object]) -> Snapshot:
     """Return a snapshot of the same data. For `tools`, see `SharedObjects`."""
-    assert isinstance(ctx._run.rules, StrictRules)
-    shared = SharedObjects(ctx._run.rules.application, tools, ctx._run.branches, parts_of)
-    return Snapshot(value, shared, ctx._run.rules.application, is_trusted=not is_from_file(ctx))
+    application = _rules_of(ctx).application
+    shared = SharedObjects(application, tools, ctx._run.branches, parts_of)
+    return Snapshot(value, shared, application, is_trusted=not is_from_file(ctx))
 
 
 def asides_about(ctx: BaseContext, subject: str) -> list[Any]:
@@ -170,10 +174,9 @@ def is_recording(ctx: BaseContext) -> bool:
 
 
 def note_framework(ctx: BaseContext, *packages: str) -> None:
-    """Declare that these packages await events only from their own tasks. A strict run that they
+    """Declare that these packages await events only from their own tasks. A run that they
     cannot continue then parks immediately, rather than after several replays have waited."""
-    if isinstance(ctx._run.rules, StrictRules):
-        ctx._run.rules.branches.frameworks.update(packages)
+    ctx._run.branches.frameworks.update(packages)
 
 
 def should_end_for_pause(ctx: BaseContext, step: Scope | None) -> bool:
@@ -185,20 +188,19 @@ def should_end_for_pause(ctx: BaseContext, step: Scope | None) -> bool:
 
 
 def resume_by_node(ctx: BaseContext, current_node: CurrentNode) -> None:
-    """Declare that the running step resumes at a framework's checkpoint. A strict run then
-    identifies the calls inside it by their node. For the default rules, see `distinct_steps`."""
-    if isinstance(ctx._run.rules, StrictRules):
-        ctx._run.rules.unbind_step(current_node)
+    """Declare that the running step resumes at a framework's checkpoint. The run then identifies
+    the calls inside it by their node. For a legacy journal, see `distinct_steps`."""
+    _rules_of(ctx).unbind_step(current_node)
 
 
 @contextmanager
 def distinct_steps(ctx: BaseContext) -> Iterator[None]:
-    """Warn about equal calls without a key in a block that resumes at a framework's checkpoint. A
-    strict run tells them apart: see `resume_by_node`."""
+    """Warn about equal calls without a key in a block that resumes at a framework's checkpoint.
+    Only a legacy journal cannot tell them apart: see `resume_by_node`."""
     slots = ctx._run.history.slots
     before = len(slots)
     yield
-    if ctx._run.rules.is_strict:
+    if not ctx._run.has_legacy_journal:
         return
     for address in list(islice(reversed(slots), len(slots) - before)):
         if not address.named and address.counts[-1] > 1:
@@ -245,32 +247,27 @@ def source_of(ctx: BaseContext) -> str:
     return ctx._run.source
 
 
-def parks_on_change(ctx: BaseContext) -> bool:
-    """Return whether this is a replay that changed code would park."""
-    return ctx._run.rules.parking.parks_on_change
-
-
 async def park(ctx: BaseContext, reason: str) -> NoReturn:
-    """Park a run that the deployed code cannot continue, or fail it if it may not be parked."""
+    """Park a run that the deployed code cannot continue, or fail it if it has no records."""
     await ctx._run.refuse(ctx._run.origin(), reason)
 
 
 @contextmanager
 def preconditions(ctx: BaseContext) -> Iterator[None]:
-    """Let a PermanentError from this block end the task. A strict replay that fails before it has
+    """Let a PermanentError from this block end the task. A replay that fails before it has
     reached its records would otherwise park, as if its code had changed."""
     try:
         yield
     except PermanentError:
-        if isinstance(rules := ctx._run.rules, StrictRules) and (judge := rules.gate.judge_of("")):
+        if judge := (gate := _rules_of(ctx).gate).judge_of(""):
             for record in list(judge.unreached()):
-                rules.gate.read(judge, record)
+                gate.read(judge, record)
         raise
 
 
 def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:
-    """Let a replay leave out the recorded waits with these keys or signals, because the adapter
-    holds each tool call to its decision itself. A strict run leaves out nothing."""
+    """Let the replay of a legacy journal leave out the recorded waits with these keys or signals,
+    because the adapter holds each tool call to its decision itself."""
     ctx._run.rules.excuse_waits(is_own)
 
 
@@ -296,7 +293,7 @@ def is_offline(ctx: BaseContext) -> bool:
 
 def may_park_later(ctx: BaseContext, why: Callable[[], str]) -> None:
     """Let an offline replay ask why a step that it does not run may call `park`, if one may."""
-    if isinstance(ctx._run, DryRun) and parks_on_change(ctx):
+    if isinstance(ctx._run, DryRun) and ctx._run.rules.parking.has_records:
         ctx._run.doubts.append(why)
 
 
@@ -309,8 +306,7 @@ def note_read(ctx: BaseContext, key: str) -> None:
     """Note that the adapter reads a step from `recorded_steps`, and will not call it again."""
     if isinstance(ctx._run, DryRun):
         ctx._run.read_keys.add(key)
-    if isinstance(ctx._run.rules, StrictRules):
-        ctx._run.rules.read_directly(key)
+    _rules_of(ctx).read_directly(key)
     if (observe := ctx._run.services.observe) is not None:
         observe(Observation(f"{Kind.STEP} {key!r}", b"", "", cleanup=False, is_read=True))
 

@@ -19,7 +19,6 @@ from agentnode.errors import (
     ApprovalRejectedError,
     InsideStepError,
     PermanentError,
-    ReplayError,
     TaskCancelledError,
     WaitTimeoutError,
 )
@@ -32,18 +31,12 @@ from agentnode.replay.calls.threads import OnLoop
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.unreadable import read_or_park
 from agentnode.replay.journal.call import Call, wait_of
-from agentnode.replay.journal.slots import is_of_another_round
 from agentnode.replay.journal.store import insist
 from coord.client import InvalidArgumentError
 from coord.client.journal_types import JournalCall
 from coord.client.tasks.approvals import ApprovalCalls
 
 _REASON_CHARS: Final = 2_000  # that a chat shows
-_STALE: Final = (
-    "was already requested with equal content under another checkpoint, so its decision may belong"
-    " to an earlier round. In a loop, include the round in the name or content and skip finished"
-    " rounds, or use ctx.restart. Request a one-time approval before reading the checkpoint"
-)
 
 
 class Approval:
@@ -100,7 +93,10 @@ class Approval:
         return await read_or_park(self._run, self._on_loop, read)
 
     def _call(self, name: str, content: Content, roles: list[str]) -> Call:
-        run, terms = self._run, [sorted(roles)] if roles and self._run.rules.is_strict else []
+        run, terms = (
+            self._run,
+            [sorted(roles)] if roles and not self._run.has_legacy_journal else [],
+        )
         if not isinstance(content.value, bytes):
             with contextlib.suppress(PermanentError):  # only the serializer knows how to write it
                 return command_of(
@@ -126,15 +122,9 @@ class Approval:
                 raise PermanentError(f"approval {name!r} cannot be requested: {error}") from None
 
         run, call = self._run, self._call(name, content, roles)
-        has_resumed, checkpoint = run.has_resumed, run.rules.checks.checkpoint_mark
         if self._on_loop is None:
-            entry = await perform(run, call, self._origin, send)
-        else:
-            entry = perform_blocking(run, call, self._origin, send, self._on_loop)
-        is_replayed = not self._key
-        if has_resumed and is_replayed and is_of_another_round(entry.stored_key, checkpoint):
-            run.break_with(ReplayError(f"approval {name!r} {_STALE}"))
-        return entry
+            return await perform(run, call, self._origin, send)
+        return perform_blocking(run, call, self._origin, send, self._on_loop)
 
     async def _wait(self, request: JournalEntry) -> JournalEntry:
         run, terms, signals = self._run, json.loads(request.detail), (request.signal,)

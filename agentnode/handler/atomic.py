@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from types import FunctionType, MethodType
 from typing import Any, NoReturn
@@ -57,7 +57,7 @@ def atomic_step(
     commits: an object, which is compared by identity, and a place in it."""
     ctx._check_process()
     run = ctx._run
-    origin, policy = run.origin(function), current_policy(run)
+    origin, policy = run.origin(), current_policy(run)
     run.commits = commits = run.commits or Commits()
     executions: list[Execution] = []
     task: asyncio.Task[Any] | None = None
@@ -109,18 +109,13 @@ def _identified(
     inside: str,
 ) -> Call:
     # Only their order would tell closures apart, and in another order they would swap keys.
-    captured = "" if run.rules.is_strict else captured_mark(_captured(run, function))
+    captured = captured_mark(_captured(run, function)) if run.has_legacy_journal else ""
     found = run.rules.step_of(function, args, kwargs, key, inside + captured)
     require_schema(found.returns, found.span_name)
-    if run.rules.is_strict or not found.named:
+    if not (run.has_legacy_journal and found.named):
         return found
     target = digest(f"{[*map(plain_text, given_values(found).values())]}{captured}", 12)
     return found._replace(target=target)
-
-
-def _shared(run: Run) -> Container[int]:
-    """Return the IDs of the objects that outlive the run, if its rules leave those out."""
-    return run.rules.checks.shared or ()
 
 
 def _captured(run: Run, function: object) -> dict[str, Any]:
@@ -128,9 +123,9 @@ def _captured(run: Run, function: object) -> dict[str, Any]:
     if run.rules.checks.shared is None:
         return {}  # the handler's values cannot be told from those that outlive it
     owner = getattr(inner_function(function), "__self__", None)
-    if has_fields(owner) and id(owner) not in _shared(run):
+    if has_fields(owner) and id(owner) not in run.rules.checks.shared:
         return {"self": owner}
-    return captured_values(function, _shared(run))
+    return captured_values(function, run.rules.checks.shared)
 
 
 def _check_distinct(
@@ -139,10 +134,10 @@ def _check_distinct(
     """End the attempt if an earlier call has the same key, or the same line and identity, but is
     another call. Only their order would tell them apart, and the next run may have another."""
     text, objects = call.target + store[1], [Likeness(store[0]), *_objects_of(run, call)]
-    at = call.identity, "" if call.named or run.rules.is_strict else site
+    at = call.identity, site if run.has_legacy_journal and not call.named else ""
     first_text, first = commits.objects.setdefault(at, (text, objects))
     if text != first_text or not all_match(first, objects):
-        same = "name" if run.rules.is_strict else "line"
+        same = "line" if run.has_legacy_journal else "name"
         how = "key, but other arguments or" if call.named else f"{same} and plain data, but"
         run.break_with(
             ReplayError(
@@ -161,9 +156,13 @@ def _objects_of(run: Run, call: Call) -> list[Likeness]:
         values.append(function.__self__)
         function = function.__func__
     is_nested = type(function) is FunctionType and "<" in function.__qualname__
-    code = code_object(function) if is_nested and id(function) not in _shared(run) else function
+    code = (
+        code_object(function)
+        if is_nested and id(function) not in run.rules.checks.shared
+        else function
+    )
     values += captured_values(function, ()).values()
-    return [Likeness(code), *likenesses(values, _shared(run))]
+    return [Likeness(code), *likenesses(values, run.rules.checks.shared)]
 
 
 class Execution:
@@ -177,7 +176,8 @@ class Execution:
         assert step is not None
         self._ctx, self._run, self._is_cancelled = ctx, run, is_cancelled
         self.call, self.claim, self._step = call, run.held.claim, step
-        self.is_blocking, self.is_strict = isinstance(ctx, TaskContext), run.rules.is_strict
+        self.is_blocking = isinstance(ctx, TaskContext)
+        self.has_legacy_journal = run.has_legacy_journal
         if self.claim.hedged:
             raise PermanentError(
                 "a hedged task cannot make a transaction, because its second copy would repeat it:"
@@ -198,7 +198,7 @@ class Execution:
         self.may_have_committed = run.may_have_committed(call, slot)
         self.has_committed = False
         self._given = given_values(call) | _captured(run, call.function)
-        self._containers = Containers(self._given, _shared(run))
+        self._containers = Containers(self._given, run.rules.checks.shared)
         self._is_alone = run.branches.is_sequential
 
     def _announce_enclosing(self, step: Scope) -> None:
@@ -263,7 +263,7 @@ class Execution:
         back."""
         data, seen = self._run.rules.checks.round_trip(self.call, value)
         if seen is MISMATCH:
-            if self._run.rules.checks.are_fatal:
+            if not self.has_legacy_journal:
                 text = (
                     f"the transaction was rolled back, because the outcome of {self.call} does not"
                     f" match its return annotation: {json.loads(data)['$mismatch'][0]}"
@@ -276,7 +276,7 @@ class Execution:
     def check_unchanged(self) -> None:
         """Raise PermanentError if the function has changed what it was given. A crash after the
         commit would lose that change. With several branches, another one may have made it."""
-        if self._run.rules.checks.are_fatal and self._step.given is not None:
+        if not self.has_legacy_journal and self._step.given is not None:
             self._step.given.changes(self._step.slot)
         if self._is_alone and (changed := self._containers.changed):
             raise PermanentError(

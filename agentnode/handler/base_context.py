@@ -18,7 +18,7 @@ from agentnode.base.logs import load_structlog
 from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
-from agentnode.base.spending import UNCOUNTED_CHARGE, knows_its_step
+from agentnode.base.spending import knows_its_step
 from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
@@ -84,10 +84,10 @@ class BaseContext:
 
     @property
     def attempt(self) -> int:
-        """1 for the first attempt. Outside a step, a strict run can only log it."""
+        """1 for the first attempt. Outside a step, the handler can only log it."""
         run = self._run
-        is_outside = run.rules.checks.are_fatal and not run.is_in_step() and run.is_in_handler
-        if is_outside and not run.only_logs_attempt:
+        is_outside = not run.is_in_step() and run.is_in_handler
+        if is_outside and not (run.only_logs_attempt or run.has_legacy_journal):
             run.break_with(
                 ReplayError(
                     "the handler reads ctx.attempt outside a step, so a retry could take another"
@@ -298,9 +298,6 @@ class BaseContext:
         if not self._held.spending.add(limit, amount, in_step=in_step):
             warn_uncounted(self._held, str(limit))
             return
-        run = self._run
-        if run.has_resumed and run.journal.inherited and not in_step:
-            run.warn_once("charge", UNCOUNTED_CHARGE)
         limit_use.note_charge(self._held, limit)
         with suppress(TaskCancelledError):
             self._tell()

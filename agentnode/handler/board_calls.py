@@ -153,7 +153,7 @@ class BoardCalls:
         def send(call: JournalCall) -> Awaitable[JournalEntry | None]:
             return requests.record(write, call)
 
-        function = change if self._run.rules.is_strict else _identity_of(change)
+        function = _identity_of(change) if self._run.has_legacy_journal else change
         call = self._call("update", key, [function], origin)._replace(function=change)
         prepare = self._keeping_fields(origin, key, lost, self._then(read, compute))
         result = partial(update.result, (await self._command(call, origin, send, prepare)).outcome)

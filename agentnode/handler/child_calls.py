@@ -139,8 +139,7 @@ class ChildCall(Generic[R]):
                 except FAILURES as failure:
                     self._failure = failure
                     retry = partial(self._retry_escaped, failure)
-                    self._run.raised.add_child(self.ids[0], self.kind.name, retry)
-                    self._run.branches.has_failed_child = True
+                    self._run.raised.child_retries[self.ids[0]] = retry
                 except NotFoundError:
                     if not self._is_of_source(self.ids[0]):
                         raise

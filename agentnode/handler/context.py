@@ -145,7 +145,7 @@ class AsyncTaskContext(BaseContext):
         """Run a function as a durable step, whose recorded outcome is returned when the handler
         restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
         steps finish in the same order on every replay. See `TaskContext.step`."""
-        origin, policy = self._run.origin(function), current_policy(self._run)
+        origin, policy = self._run.origin(), current_policy(self._run)
         return self._run.to_await(self._step(origin, function, args, kwargs, key, policy), origin)
 
     @overload
@@ -583,11 +583,9 @@ class TaskContext(BaseContext):
         exception that the handler catches is replayed too.
 
         A step is identified by its name, its data and its occurrence number. The name is that of
-        the function, or `key`, which a lambda needs. Under the default rules, a `key` also replaces
-        the data, so repeated calls share one outcome.
+        the function, or `key`, which a lambda needs.
 
-        Raises ReplayError for a step that could not be replayed. Under the default rules, raises
-        StepRunningError if another thread is running the same step.
+        Raises ReplayError for a step that could not be replayed.
         """
         self._check_process()
         if type(function) is MethodType and function == self.exec:
@@ -595,7 +593,7 @@ class TaskContext(BaseContext):
                 Execution(self._run, *args, **kwargs).as_call(blocks=True),
                 (),
             )
-        origin = self._run.origin(function)
+        origin = self._run.origin()
         call = self._run.rules.step_of(function, args, kwargs, key, origin.inside)
         policy = current_policy(self._run)
         value: _T = self._new_call(self._run, call, origin, self._on_loop).step(policy)

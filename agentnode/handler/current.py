@@ -34,7 +34,7 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     current_handler.set(context)
     on_grant.set(context._run.note_grant)
     on_doubt.set(
-        partial(_stop_for_doubt, context._run) if context._run.rules.checks.are_fatal else None
+        None if context._run.has_legacy_journal else partial(_stop_for_doubt, context._run)
     )
     if not has_run_handlers.is_set():
         has_run_handlers.set()

@@ -2,10 +2,7 @@
 
 Durable calls after a fetch belong to its messages. A restarted handler that fetched other messages
 would apply those outcomes to them, so the deliveries are recorded before the next durable call and
-returned again on replay. A handler that makes no such call records nothing.
-
-A handler that resumes at a checkpoint has finished the fetches of the rounds before it, so it does
-not get those again."""
+returned again on replay. A handler that makes no such call records nothing."""
 
 from __future__ import annotations
 
@@ -25,7 +22,6 @@ from agentnode.errors import ReplayError, TaskCancelledError
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.call import Kind
-from agentnode.replay.journal.marks import checkpoint_mark
 from agentnode.replay.journal.store import Written
 from coord.client import Delivery
 from coord.client.durations import Duration
@@ -40,6 +36,7 @@ from coord.pb import topic_pb2 as pb
 _MAX_ENTRIES: Final = 19_000
 _MAX_BYTES: Final = 512 * 2**20
 _STOPPED: Final = f"later fetches are not recorded{FETCH}"
+_TRAILER: Final = b'["", ""]'  # part of the stored format; only the former default rules read it
 
 
 def topics_of(run: Run, topics: Topics) -> Topics:
@@ -54,9 +51,8 @@ class _Progress:
     """What one run has fetched from one subscription."""
 
     entries: int = 0  # that were replayed or written
-    is_current: bool = False  # it has reached the entries that follow its checkpoint
     replaces: bool = False  # the next entry takes the place of the last one
-    unrecorded: list[tuple[list[Delivery], bytes]] = field(default_factory=list)
+    unrecorded: list[list[Delivery]] = field(default_factory=list)
     unsettled: set[int] = field(default_factory=set)  # offsets in `unrecorded`
     replayed: set[tuple[int, int]] = field(default_factory=set)  # unsettled offsets and tokens
     owed: set[int] = field(default_factory=set)  # offsets whose replayed delivery had expired
@@ -123,9 +119,6 @@ class _ReplayedDeliveries(Deliveries):
         while (entry := self._next_entry(source, progress)) is not None:
             progress.entries += 1
             self._count(entry.outcome)
-            if not progress.is_current and self._is_finished(entry):
-                continue
-            progress.is_current = self._run.has_resumed and not self._is_earlier(entry)
             if found := _decode(entry.outcome)[1]:
                 progress.replayed.update((one.offset, one.token) for one in found)
                 return found
@@ -136,19 +129,6 @@ class _ReplayedDeliveries(Deliveries):
                 return []
         self._check_stop()
         return None
-
-    def _is_earlier(self, entry: JournalEntry) -> bool:
-        """Return whether a fetch was made under another checkpoint than the run has resumed at."""
-        place, resumed_at = (
-            _decode(entry.outcome)[2],
-            checkpoint_mark(self._run.held.claim.checkpoint),
-        )
-        return bool(place) and place[0] != resumed_at
-
-    def _is_finished(self, entry: JournalEntry) -> bool:
-        """Return whether the handler skips a recorded fetch."""
-        is_earlier = self._run.has_resumed and self._is_earlier(entry)
-        return is_earlier and self._run.rules.checks.skips_fetch(_decode(entry.outcome)[2][1])
 
     def _count(self, outcome: bytes) -> None:
         self._entries, self._bytes = self._entries + 1, self._bytes + len(outcome)
@@ -176,12 +156,8 @@ class _ReplayedDeliveries(Deliveries):
         """Keep the latest fetch, and the earlier ones that the handler still holds."""
         offsets = {one.offset for one in found}
         held = progress.unsettled - offsets
-        kept = [
-            batch for batch in progress.unrecorded if any(one.offset in held for one in batch[0])
-        ]
-        site = self._run.rules.checks.fetch_site()
-        place = json.dumps([self._run.rules.checks.checkpoint_mark, site]).encode()
-        progress.unrecorded, progress.unsettled = [*kept, (list(found), place)], held | offsets
+        kept = [batch for batch in progress.unrecorded if any(one.offset in held for one in batch)]
+        progress.unrecorded, progress.unsettled = [*kept, list(found)], held | offsets
         self._run.before_call = self._record
 
     def _record(self) -> None:
@@ -205,8 +181,8 @@ class _ReplayedDeliveries(Deliveries):
     def _take_entries(self) -> list[JournalWrite]:
         self._run.before_call, items = None, []
         for source, progress in self._progress.items():
-            for found, place in progress.unrecorded:
-                outcome = _encode(progress.replaces, found) + place
+            for found in progress.unrecorded:
+                outcome = _encode(progress.replaces, found)
                 progress.entries, progress.replaces = progress.entries + 1, False
                 key = _key(source, progress.entries)
                 items.append(JournalWrite(JournalState.STEP, key, outcome))
@@ -227,12 +203,11 @@ def _encode(replaces: bool, deliveries: list[Delivery]) -> bytes:
     """Return a line of JSON with the length in place of each value, followed by the values."""
     rows = [{**asdict(one), "value": len(one.value)} for one in deliveries]
     values = [one.value for one in deliveries]
-    return b"".join([b"\0", json.dumps([replaces, rows]).encode(), b"\n", *values])
+    return b"".join([b"\0", json.dumps([replaces, rows]).encode(), b"\n", *values, _TRAILER])
 
 
-def _decode(outcome: bytes) -> tuple[bool, list[Delivery], list[str]]:
-    """The values are followed by the fetch's checkpoint mark and site, except in older journals."""
+def _decode(outcome: bytes) -> tuple[bool, list[Delivery]]:
     data = io.BytesIO(outcome)
     replaces, rows = json.loads(data.readline()[1:])
     found = [Delivery(**{**row, "value": data.read(row["value"])}) for row in rows]
-    return replaces, found, json.loads(data.read() or b"[]")
+    return replaces, found

@@ -1,6 +1,6 @@
 """Requests to an integrated service during its outage. This is not public API.
 
-A strict run retries a request that provably did nothing. Where the step can start over, the marked
+A run retries a request that provably did nothing. Where the step can start over, the marked
 error leaves the step, so the step's own fallbacks come first, and `agentnode.replay.calls.tries`
 runs it again. Everywhere else, the request is sent again in place."""
 

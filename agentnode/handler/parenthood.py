@@ -58,8 +58,8 @@ class _Attempt:
             self.warn_of_duplicates()
 
     def note_unkeyed_submit(self) -> None:
-        """The default rules warn only once the handler is interrupted."""
-        if self.run.rules.checks.are_fatal:
+        """A run with a legacy journal gets a warning, and only once the handler is interrupted."""
+        if not self.run.has_legacy_journal:
             self.run.doubt("submit", _UNKEYED)
         self.has_unkeyed_submit = True
         if self.held.claim.lost_leases:  # a worker that crashed could not warn

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from agentnode.base.limits import enclosing_blocks
 from agentnode.base.model_calls import REJECTED, STARTED, UNKNOWN, WITHDRAWN
-from agentnode.base.spending import UNCOUNTED_CHARGE
 from agentnode.base.tracing import note_model_call
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.base_context import BaseContext
@@ -167,11 +166,9 @@ def record_model_call(
     Outside a step, it counts once per attempt. Without a `latency_ms`, it is taken to have begun
     with its step, or when the step's previous call ended."""
     ctx._check_process()
-    origin, in_step, run = _Origin(ctx), ctx._run.is_in_step(), ctx._run
+    origin, in_step = _Origin(ctx), ctx._run.is_in_step()
     if origin.step is not None:
         call = {"latency_ms": round((clock.now_s() - origin.step.timed_from_s) * 1000), **call}
-    if charges and run.has_resumed and run.journal.inherited and not in_step:
-        run.warn_once("charge", UNCOUNTED_CHARGE)
     origin.bill(call, charges or {}, requested_model, in_step=in_step)
 
 

@@ -17,10 +17,10 @@ from agentnode.handler.child_handles import blocking
 from agentnode.handler.locks import WorkspaceLock
 from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.threads import BlockingCall, OnLoop
-from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.lease_paths import WorkspacePath
+from agentnode.replay.strict.dry_run import DryRun
 from agentnode.workspace import direct
 from agentnode.workspace.blocks import Opened, blocks_around, root_of
 from agentnode.workspace.dependencies import Patterns

@@ -429,7 +429,6 @@ class Agent(_RegistryHolder):
         task: PlainTask[..., Any] | CoroutineTask[..., Any]
         task = kind(function, signature, self._connections, found, aliases, version, middleware)
         task._owners = self.registry._owners
-        task._strict_handler = function
         return task
 
 

@@ -86,12 +86,6 @@ def is_joining(task: asyncio.Task[object], work: Any) -> bool:
     return awaited is not None and innermost in _JOINS and not is_inside(work, asyncio.sleep)
 
 
-def is_joining_group(work: Any) -> bool:
-    """Return whether a coroutine only waits for the tasks of an anyio task group."""
-    innermost = suspended_frames(work)[-1:]
-    return any(one.f_code.co_qualname == "TaskGroup.__aexit__" for one in innermost)
-
-
 def package_awaiting_tasks(work: Any, parent: Any) -> str:
     """Return the package that waits for another task in this coroutine, or "". If the coroutine
     consists of the wait alone, that package is found in the `parent` that has started it."""

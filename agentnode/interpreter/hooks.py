@@ -44,7 +44,6 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "asyncio:Timeout": finds_nested_timeout,
         "asyncio:tasks._wait": _frame("_wait", "timeout", "timeout_handle", "waiter"),
         "contextlib:ExitStack": uses("_exit_callbacks"),
-        "anyio._backends._asyncio:TaskGroup.__aexit__": _frame("TaskGroup.__aexit__", "self"),
     },
     "a run whose tasks or threads are all waiting may be suspended too early or too late": {
         "asyncio:Task": uses("_fut_waiter"),
@@ -52,15 +51,15 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "concurrent.futures.thread:_worker": _frame("_worker", "work_queue"),
         "threading:Condition.wait": _frame("Condition.wait", "timeout"),
     },
-    "a strict replay may start the coroutines of as_completed in another order": {
+    "a replay may start the coroutines of as_completed in another order": {
         "asyncio:tasks.as_completed": _frame("as_completed", "fs"),
     },
-    "a strict retry may misjudge whether the handler has caught a concurrent call's failure": {
+    "a retry may misjudge whether the handler has caught a concurrent call's failure": {
         "asyncio:Task._log_traceback": exists,
         "concurrent.futures:Future": uses("_exception"),
         "concurrent.futures.thread:_WorkItem.run": _frame("_WorkItem.run", "self", "future"),
     },
-    "a strict run may miss a step's change to its argument, which a replay then loses": {
+    "a run may miss a step's change to its argument, which a replay then loses": {
         "asyncio:Future": uses("_callbacks"),
         "asyncio:futures._chain_future": _frame("_chain_future"),
         "asyncio:Queue": uses("_unfinished_tasks"),
@@ -69,10 +68,10 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         "io:BytesIO": _makes("_io.BytesIO"),
         "queue:SimpleQueue": _makes("_queue.SimpleQueue"),
     },
-    "a dataclass's generated ID or timestamp in a step's argument may park a strict replay": {
+    "a dataclass's generated ID or timestamp in a step's argument may park a replay": {
         "dataclasses:make_dataclass": _reveals_factories,
     },
-    "a strict run may not notice that its threads make durable calls under one semaphore": {
+    "a run may not notice that its threads make durable calls under one semaphore": {
         "threading:Semaphore": uses("_value"),
     },
     "runs may share the loop's default executor, and wait for each other's threads": {
@@ -99,7 +98,7 @@ HOOKS: Final[Mapping[str, Mapping[str, Test]]] = {
         for library in ("httpx", "httpx2")
         for name in ("Client", "AsyncClient")
     },
-    "a strict replay may repeat a model request that was made outside a step": {
+    "a replay may repeat a model request that was made outside a step": {
         "aiohttp:ClientSession": _client("aiohttp", "_request"),
         "urllib3:HTTPConnectionPool": _client("urllib3", "urlopen"),
     },

@@ -74,11 +74,6 @@ class _Deadline(NamedTuple):
 Timer = asyncio.Timeout | _Waiter | _Deadline
 
 
-def is_of_asyncio(timer: Timer) -> bool:
-    """Return False for a deadline of anyio."""
-    return not isinstance(timer, _Deadline)
-
-
 def is_waiting_with_timeout(work: Any) -> bool:
     """Return whether a coroutine is in an `asyncio.wait` that will return by itself."""
     return any(type(one) is _Waiter for one in timers_of(work))

@@ -17,12 +17,11 @@ from agentnode.base.task_warnings import TaskWarnings
 from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Handler
 from agentnode.replay.choosing import rule_set, shows_strict_rules
-from agentnode.replay.execution.dry_run import DryRun
 from agentnode.replay.execution.escaping import Raised
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.exceptions import chain_of
 from agentnode.replay.journal.inputs.capture import input_of
-from agentnode.replay.strict.dry_run import StrictDryRun
+from agentnode.replay.strict.dry_run import DryRun
 from agentnode.runners.in_process import check_input, run_handler
 from agentnode.sdk.local import local_services
 from coord.client import Client, Credentials
@@ -129,7 +128,7 @@ def _new_run(
 ) -> DryRun:
     recorded = shows_strict_rules(recording.claim)
     rules = rule_set(handler.source, handler.function, recorded)
-    return StrictDryRun(held, services, rules, recording, previews)
+    return DryRun(held, services, rules, recording, previews)
 
 
 def _blame_baggage(made: Attempt) -> None:

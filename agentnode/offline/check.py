@@ -88,7 +88,7 @@ class Report(Runs):
     to keep, each parked run has a plan, or is excluded for a reason."""
 
     dead: Runs = field(default_factory=Runs)
-    errors: list[str] = field(default_factory=list)  # what is certain to stop a strict agent
+    errors: list[str] = field(default_factory=list)  # what is certain to stop a run
     warnings: list[str] = field(default_factory=list)
     held_back: list[str] = field(default_factory=list)  # why, for each declaration
     plans: dict[str, Plan] = field(default_factory=dict)
@@ -139,7 +139,7 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.fallbacks = Fallbacks(self.client, self.registry, self.entry)
-        await self._check_strict_rules()
+        await self._check_source()
         is_moving = await self._check_owners()
         total = await self._count(is_moving=is_moving)
 
@@ -206,7 +206,7 @@ class Check:
                 found = Preview("parked", f"{reason}. {_cannot_continue(release, str(error))}")
                 (report.dead if is_dead else report).add(task_id, task_type, found)
 
-    async def _check_strict_rules(self) -> None:
+    async def _check_source(self) -> None:
         report = self.report
         for found in map(findings_in, self.registry):
             report.errors += found.mistakes
@@ -317,7 +317,7 @@ class Check:
 
     async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return what a retry of a dead run would do, and where that counts. It fails the check if
-        the code stops a strict run, other than with the error that the run has died of. The cluster
+        the code stops the run, other than with the error that the run has died of. The cluster
         takes no decision about a dead run, so with `keep`, being parked is accepted."""
         try:
             dead = await recording_of(self.client, info)

@@ -131,7 +131,7 @@ def check(
     """Preview a deploy: replay all unfinished and dead runs through local code.
 
     No step or effect runs, but the code outside steps does. Exits with 1 if a run would be parked,
-    fail or have no handler. It also lists the code that strict=True rejects."""
+    fail or have no handler. It also lists the code that the replay rules reject."""
     from agentnode.offline import commands
 
     if not (timeout_ms := parse_ms(run_timeout)):

@@ -1,6 +1,6 @@
 """Replays one run, and finds the first place where the code departs from it.
 
-This is stricter than a worker, which accepts any change after the run's last commitment."""
+This is stricter than a worker, which accepts any change after the run's last record."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from agentnode.handler.registry import Handler, Registry
 from agentnode.offline.attempt import Attempt, attempt, damaged
 from agentnode.offline.diffs import diff_of, value_in
 from agentnode.offline.preview import no_handler
-from agentnode.replay.execution.dry_run import Made
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import BACKOFF_KEY
 from agentnode.replay.journal.lease_paths import portable, portable_bytes
 from agentnode.replay.journal.slots import address_in, function_of
+from agentnode.replay.strict.dry_run import Made
 from coord.client import Client
 from coord.client.runs.inputs import StepInputs
 from coord.client.runs.recordings import Recording, RecordingError, not_kept
@@ -38,13 +38,11 @@ class Difference(NamedTuple):
 
 class Replayed(NamedTuple):
     """The `calls` that were replayed before the `difference`, if there is one. `ending` says where
-    a matching replay has stopped. `passed_over` are entries that no call took, although that need
-    not be a change."""
+    a matching replay has stopped."""
 
     calls: list[tuple[str, JournalEntry]]
     difference: Difference | None
     ending: str = ""
-    passed_over: tuple[JournalEntry, ...] = ()
 
 
 async def compare(registry: Registry, recording: Recording, client: Client | None) -> Replayed:
@@ -59,8 +57,6 @@ async def compare(registry: Registry, recording: Recording, client: Client | Non
     made = await attempt(handler, recording, client, previews=not has_begun)
     if made.obstacle:
         raise RecordingError(made.obstacle)
-    if any(map(made.run.lacks_detail, made.run.made)):
-        raise RecordingError("an older release did not keep its messages in the run history")
     try:
         return _Comparison(handler, recording, made).result()
     except RecordingError:
@@ -97,9 +93,7 @@ class _Comparison:
         self._replayed = [
             (one, entry) for one in run.made if (entry := run.entry_of(one.slot)) is not None
         ]
-        left = list(run.not_replayed(self._replayed))
-        self._missing = [entry for entry, is_certain in left if is_certain]
-        self._passed_over = tuple(entry for entry, is_certain in left if not is_certain)
+        self._missing = run.not_replayed()
 
     def result(self) -> Replayed:
         found = self._changed_input() or self._parking() or self._new_call() or self._other_end()
@@ -107,7 +101,7 @@ class _Comparison:
             [(_shown(one), entry) for one, entry in self._replayed], key=lambda one: one[1].number
         )
         if found is None:
-            return Replayed(calls, None, self._ending(), self._passed_over)
+            return Replayed(calls, None, self._ending())
         return Replayed([one for one in calls if not 0 < found.entry <= one[1].number], found)
 
     def _diff(self, made: Made, entry: JournalEntry) -> tuple[str, ...]:
@@ -140,8 +134,8 @@ class _Comparison:
     def _new_call(self) -> Difference | None:
         new = self._run.unrecorded
         for one in new:
-            for entry in self._missing or self._passed_over:
-                if name_in(entry) == str(one.call) and self._was_next(one, entry):
+            for entry in self._missing:
+                if name_in(entry) == str(one.call) and one.call.kind is Kind.STEP:
                     reason = f"{one} has other arguments than in entry {entry.number}"
                     return Difference(reason, entry.number, self._diff(one, entry))
         if not new or not self._run.is_suspended:
@@ -156,10 +150,6 @@ class _Comparison:
         if self._recording.state == "suspended" and not self._has_reached_its_wait():
             return Difference(f"the code calls {first}, but the run is suspended in another wait")
         return None
-
-    def _was_next(self, made: Made, entry: JournalEntry) -> bool:
-        is_step = made.call.kind is Kind.STEP
-        return is_step and (entry in self._missing or self._recording.has_result)
 
     def _has_reached_its_wait(self) -> bool:
         left, waits = self._recording.claim.handover, self._run.unrecorded

@@ -10,7 +10,7 @@ from typing import Any, Final, get_args
 
 from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.offline.check import PINNED, Group, Report, Runs
-from agentnode.offline.compare import Replayed, name_in
+from agentnode.offline.compare import Replayed
 from agentnode.offline.preview import Verdict
 from agentnode.offline.workspaces import Restored
 from coord.client import CoordError
@@ -66,9 +66,6 @@ def _replay_lines(recording: Recording, found: Replayed) -> Iterator[str]:
     is_turn = any(one.hint == RESTART_HINT for one in recording.journal[:1])
     if is_turn and recording.state != "restarted":
         yield "This is only the latest turn. For the one before it, pass --turns-back 1."
-    if found.passed_over:
-        names = [f"{name_in(one)} (entry {one.number})" for one in found.passed_over]
-        yield f"Not called, so either inside a replayed step or removed: {_some(names)}"
 
 
 def _outcome(entry: JournalEntry) -> str:
@@ -95,7 +92,7 @@ def replay_json(
         "calls": [{"entry": entry.number, "call": call} for call, entry in found.calls],
         "difference": found.difference and found.difference._asdict(),
         "ending": found.ending,
-        "not_called": [one.number for one in found.passed_over],
+        "not_called": [],  # scripts may read it; a call that is left out is a difference
         **({"files": [one._asdict() for one in files]} if files else {}),
     }
 

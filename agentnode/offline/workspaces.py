@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from agentnode.replay.execution.dry_run import DryRun
+from agentnode.replay.strict.dry_run import DryRun
 from agentnode.workspace import viewing
 from agentnode.workspace.recovery import ConflictError, Recovery
 from coord.client import Client, CoordError
@@ -48,13 +48,9 @@ async def restore(recording: Recording, client: Client | None, before: int) -> l
 
 async def conflict_in(run: DryRun, client: Client | None) -> ConflictError | None:
     """Return why a worker would park the run when it prepares the files for the next step."""
-    if run.next_step is None:
-        return None
     try:
-        for name in run.next_step.workspaces:
+        for name in run.next_workspaces or ():
             recovery = Recovery(run, name)
-            if not run.rules.replays_in_order and run.next_step.is_alone:
-                recovery.check_order(is_alone=True)
             if client is not None and recovery.is_rebuilt:
                 await recovery.tree(viewing.UnsavedBlobs(client, run.held.claim.task_id))
     except ConflictError as conflict:

@@ -85,7 +85,7 @@ async def serve(
         os.environ[VARIABLE] = ",".join(client.endpoints)  # handlers submit tasks there, too
         keeper = None
         if keeps_apart:
-            if getattr(runner, "registry", None) is not None:
+            if getattr(runner, "registry", None) is not None:  # a command has its own guard
                 mark_subprocesses()
             nodes = ",".join(client.endpoints)
             keeper = KeeperProcess(

@@ -161,11 +161,7 @@ class RegistryRunner:
             return from_exception(ReplayError("\n".join(found.mistakes)), ())
         run.only_logs_attempt = found.only_logs_attempt
         outcome = await run_handler(handler, run)
-        if (
-            isinstance(outcome, Failed)
-            and run.rules.is_strict
-            and not held.spending.has_called_a_model
-        ):
+        if isinstance(outcome, Failed) and not held.spending.has_called_a_model:
             return replace(outcome, unused_budgets=_metered_budgets(handler))
         if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL and not outcome.delay_ms:
             code = _fingerprint(self._registry, self._registry._revision)

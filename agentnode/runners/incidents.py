@@ -1,4 +1,4 @@
-"""Retries a strict task, without using its attempts, while its model provider has an incident.
+"""Retries a task, without using its attempts, while its model provider has an incident.
 
 Unlike the requests in `agentnode.base.outage`, these may have been processed, and the handler may
 have a fallback for their errors. So this applies only once such an error has ended the attempt."""

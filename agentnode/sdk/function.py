@@ -59,8 +59,6 @@ class TaskFunction(Generic[P, R]):
     `name` is the task type, and `function` is the undecorated function.
     """
 
-    _strict_handler: object = None  # the function, if the agent is strict
-
     def __init__(
         self,
         function: Callable[..., Any],
@@ -342,7 +340,7 @@ class PlainTask(TaskFunction[P, R]):
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, and return what it returns."""
-        context = local.plain_context(self.name, self._strict_handler)
+        context = local.plain_context(self.name, self.function)
         result: R = self.function(*self._signature.with_context(context, args), **kwargs)
         return result
 
@@ -352,9 +350,7 @@ class CoroutineTask(TaskFunction[P, R]):
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, and return what it returns."""
-        context = local.coroutine_context(
-            self.name, self._connections.current, self._strict_handler
-        )
+        context = local.coroutine_context(self.name, self._connections.current, self.function)
         result: R = await self.function(*self._signature.with_context(context, args), **kwargs)
         return result
 

@@ -38,25 +38,22 @@ _EVER_MS: Final = 366 * 86_400_000
 
 
 def coroutine_context(
-    task_name: str, client: Callable[[], Client], handler: object = None
+    task_name: str, client: Callable[[], Client], handler: object
 ) -> AsyncTaskContext:
-    """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`.
-    With a `handler`, the call follows the strict rules."""
+    """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`."""
     held, services = _held(task_name), local_services(asyncio.get_running_loop(), client)
-    return AsyncTaskContext(held, services, _strict_run(held, services, handler))
+    return AsyncTaskContext(held, services, _new_run(held, services, handler))
 
 
-def plain_context(task_name: str, handler: object = None) -> TaskContext:
+def plain_context(task_name: str, handler: object) -> TaskContext:
     """Return a context for a plain function in any thread."""
     held, services = _held(task_name), local_services(None, _no_client)
-    if (run := _strict_run(held, services, handler)) is not None:
-        run.watch_thread()
+    run = _new_run(held, services, handler)
+    run.watch_thread()
     return _PlainContext(held, services, run)
 
 
-def _strict_run(held: HeldTask, services: ContextServices, handler: object) -> Run | None:
-    if handler is None:
-        return None
+def _new_run(held: HeldTask, services: ContextServices, handler: object) -> Run:
     run = Run(held, services, rule_set("", handler))
     run.only_logs_attempt = True  # a direct call has only one
     return run

@@ -15,7 +15,7 @@ workers should get them then. Under `--debug`, it renews for as long as the work
 
 When the worker dies, the keeper waits for the processes that it left behind (GROUPS_FD lists them),
 and closes its session. Other workers then get its tasks without waiting for the leases to expire.
-It first kills the subprocesses of a strict worker (`agentnode.worker.subprocesses`).
+It first kills the subprocesses of the worker (`agentnode.worker.subprocesses`).
 A worker that has exited to stop its work (`agentnode.worker.exiting`) says `stopped`. Its tasks are
 released without losing a lease.
 """

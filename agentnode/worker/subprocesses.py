@@ -1,4 +1,4 @@
-"""Killing of the subprocesses that a strict worker leaves behind, on Linux.
+"""Killing of the subprocesses that a worker leaves behind, on Linux.
 
 A dead worker's children have a new parent, and may share their process group with its shell
 pipeline, so neither identifies them. The worker therefore marks itself with a random number that

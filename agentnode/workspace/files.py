@@ -223,10 +223,6 @@ class Files:
         return step
 
     async def start(self, step: Step) -> None:
-        if not self._run.rules.replays_in_order and any(
-            one.recovery.has_cleanup_ahead for one in step.opened
-        ):
-            await self._run.drained()  # another branch may be about to replay it
         try:
             while not (step.is_running or step.call.internal):
                 await self._until(lambda: self._may_start(step))
@@ -245,19 +241,11 @@ class Files:
     async def _prepare(self, step: Step) -> None:
         if self._endings or not self._may_start(step) or step.slot not in self._steps:
             return  # the lock is fair, so they are recorded before the next try
-        run = self._run
         await self._hide_unused()
         for workspace in step.opened:  # first, so that no move discards the `setup` of another
             await workspace.occupy()
         for workspace in step.opened:
             if not any(one.is_active for one in self._steps.values() if workspace in one.opened):
-                is_alone = run.is_sequential()
-                if (
-                    not run.rules.replays_in_order
-                    and step.outer is None
-                    and (is_alone or not run.in_threads)
-                ):
-                    workspace.recovery.check_order(is_alone=is_alone)
                 self._check_space()
                 workspace.is_suspect |= step.outer is not None and step.outer.footprint.has_written
                 if step.outer is not None and step.outer.refusal:

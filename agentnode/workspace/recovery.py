@@ -24,11 +24,6 @@ _OVERWRITTEN: Final = (
     "{kept} has changed {path!r} after a step that now runs again, so the file cannot be taken"
     " back. --keep continues with the file of entry {commit}, and --rerun repeats the later steps"
 )
-_AHEAD: Final = (
-    "a new or repeated step would run before the replay has reached {kept}, whose changes are"
-    " already in the workspace. --rerun takes them back, and --keep runs the step on these files."
-    " If the code has changed, you can also roll it back, or guard the change with ctx.patched"
-)
 
 
 class ConflictError(Exception):
@@ -44,8 +39,6 @@ class RecordedRun(Protocol):
 
     entries: Sequence[JournalEntry]
     history: History
-    replayed_to: int
-    has_resumed: bool
 
     def is_kept(self, reason: str) -> bool: ...
 
@@ -71,8 +64,6 @@ class Recovery:
         self._run = run
         self._start = self.basis = self.last_tree = ""
         self._replayed: list[_Replayed] = []
-        self._last_outer: JournalEntry | None = None  # the last member that is not in another step
-        self._last_cleanup: JournalEntry | None = None  # likewise, in an `except` or `finally`
         self.unfinished_effects: set[str] = set()  # they may still be recorded, without a lease
         self.trees: set[str] = set()  # of the commits that count
         self.is_imported = False  # the last change has replaced the files by a stored tree
@@ -92,9 +83,6 @@ class Recovery:
                 gone.append(member)
             else:
                 kept.append(entry)
-                if not member.is_nested:
-                    self._last_outer = entry
-                    self._last_cleanup = entry if member.is_cleanup else self._last_cleanup
         self.unfinished_effects.update(one.key for one in gone if one.is_effect)
         if gone and not kept:
             return
@@ -111,20 +99,6 @@ class Recovery:
     def is_rebuilt(self) -> bool:
         """False if a stored tree is the answer, so that `tree` cannot find a conflict."""
         return bool(self._replayed)
-
-    def check_order(self, *, is_alone: bool) -> None:
-        """The default rules let a changed or failed step run again although later ones are
-        recorded. Among branches, only a reaction to a failure is known to be a later one."""
-        entry = self._last_outer if is_alone else self._last_cleanup
-        if entry is not None and self._is_ahead(entry):
-            self._object(_AHEAD.format(kept=_described(entry)), entry)
-
-    @property
-    def has_cleanup_ahead(self) -> bool:
-        return self._last_cleanup is not None and self._is_ahead(self._last_cleanup)
-
-    def _is_ahead(self, entry: JournalEntry) -> bool:
-        return self._run.replayed_to < entry.number and not self._run.has_resumed
 
     async def tree(self, blobs: Blobs) -> Tree:
         """Raises ConflictError if changes cannot be taken back."""

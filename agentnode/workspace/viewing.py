@@ -114,7 +114,7 @@ class _Journal:
         self.entries: Sequence[JournalEntry] = [e for e in entries if not revocations.ignores(e)]
         self.history = History(is_exact=bool(uses_strict_rules(entries, "")))
         self.history.load(self.entries)
-        self.replayed_to, self.has_resumed, self.has_conflict = 0, False, False
+        self.has_conflict = False
 
     def is_kept(self, reason: str) -> bool:
         self.has_conflict = True

@@ -22,7 +22,7 @@ from agentnode.handler.adapters import (
     Describe,
     data_digest,
     doubt,
-    is_strict,
+    has_legacy_journal,
     portable,
     recorded_steps,
     state_of,
@@ -71,13 +71,13 @@ class AgentSteps:
     async def begin(
         cls, ctx: AsyncTaskContext, agent: str, prompt: object, instructions: str = "", **data: Any
     ) -> AgentSteps:
-        """Begin a run, or resume the recorded run of this agent with this prompt. Under the strict
-        rules, `data` identifies it too. `instructions` never do, so that a deploy may edit them."""
+        """Begin a run, or resume the recorded run of this agent with this prompt and `data`.
+        `instructions` do not identify it, so that a deploy may edit them."""
         plain = pydantic_core.to_jsonable_python(
             prompt, bytes_mode="base64", fallback=lambda one: type(one).__name__
         )
         given = agent, digest(portable(json.dumps(plain, sort_keys=True)))
-        if not is_strict(ctx):
+        if has_legacy_journal(ctx):
             return cls(ctx, await ctx.step(agent_run, *given))
         runs = state_of(ctx).setdefault(__name__, {})
         if runs.setdefault((*given, data_digest(ctx, data)), instructions) != instructions:

@@ -1,4 +1,4 @@
-"""Records what tools and hand-off callbacks change in the `deps` or `context` of a strict run.
+"""Records what tools and hand-off callbacks change in the `deps` or `context` of a run.
 
 Tools work on the user's own object, so the changes of overlapping calls cannot be told apart. Such
 calls form a *group*, which ends with one journal entry that has all its changes and results. The
@@ -130,7 +130,7 @@ class RecordedState:
     @contextmanager
     def callback(self, key: str, function: object) -> Iterator[None]:
         """Enclose code that runs in every replay, and replace its changes with its first ones."""
-        if not adapters.is_strict(self._ctx):
+        if adapters.has_legacy_journal(self._ctx):
             yield
             return
         snapshot, before = self._snapshot(), self._digest()

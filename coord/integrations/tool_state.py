@@ -12,7 +12,7 @@ from typing import Any, Final
 import pydantic
 
 from agentnode import AsyncTaskContext, InsideStepError
-from agentnode.handler.adapters import data_digest, doubt, is_strict
+from agentnode.handler.adapters import data_digest, doubt, has_legacy_journal
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.recorded_state import Body, RecordedState
 
@@ -31,10 +31,10 @@ async def call_tool(
     tool: object,
     arguments: object = None,
 ) -> Any:
-    """Make a tool call with `step`. A strict run records its changes to `state`; others warn.
+    """Make a tool call with `step`. Record its changes to `state`, except in a legacy journal.
     `tool` is the user's function, or else an object that refers to it. `arguments` has the decoded
     arguments, if the framework keeps them."""
-    if is_strict(steps.ctx) and state is not None:
+    if state is not None and not has_legacy_journal(steps.ctx):
         return await RecordedState.of(steps, state).step(key, name, tool, arguments, call, step)
     return await step(partial(_warn_of_change, steps.ctx, name, state, call))
 
@@ -67,8 +67,8 @@ async def _warn_of_change(ctx: AsyncTaskContext, name: str, state: object, call:
 
 @contextmanager
 def unchanged(ctx: AsyncTaskContext, state: object) -> Iterator[None]:
-    """Stop a strict run if a graph changes its context, which its checkpoints do not include."""
-    if state is None or not is_strict(ctx):
+    """Stop the run if a graph changes its context, which its checkpoints do not include."""
+    if state is None or has_legacy_journal(ctx):
         yield
         return
     before = data_digest(ctx, state)

@@ -1,4 +1,4 @@
-"""The search for code that the strict rules reject when it runs.
+"""The search for code that the replay rules reject when it runs.
 
 It reads the source of a handler, of its steps, and of the user's functions that they call directly.
 A run finds more, such as an outcome that would not come back equal."""
@@ -36,7 +36,7 @@ _SDK: Final = "agentnode.sdk."
 
 
 class Rejection(NamedTuple):
-    """`text` says what the code at `place` does, and how to correct it. It `is_certain` if a strict
+    """`text` says what the code at `place` does, and how to correct it. It `is_certain` if a
     run stops whenever it gets there."""
 
     place: str
@@ -45,7 +45,7 @@ class Rejection(NamedTuple):
 
 
 def rejections_in(registry: Registry) -> list[Rejection]:
-    """Return what the strict rules would reject in the handlers, each place only once."""
+    """Return what the replay rules would reject in the handlers, each place only once."""
     found: dict[tuple[str, str], Rejection] = {}
     for handler in registry:
         try:

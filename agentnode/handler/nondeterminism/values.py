@@ -62,7 +62,7 @@ class RecordedValues:
             return read()
 
         function.__name__ = f"ctx.{name}"  # no function of the user has this name
-        origin = self._run.origin(function)
+        origin = self._run.origin()
         call = self._run.rules.value_step_of(
             function, [*thread_arguments(ENTRY_POINTS)], origin.inside
         )

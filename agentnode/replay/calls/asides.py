@@ -1,4 +1,4 @@
-"""What a step records besides its own entry, under both sets of rules: see `history.Aside`."""
+"""What a step records besides its own entry: see `history.Aside`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 
 def note_key_read(run: Run, step: Scope) -> None:
     """Record that a step reads its idempotency key, which makes it an action. This does not wait
-    for its outcome, which a crash would lose. Raises the suspension of a run that may not act."""
+    for its outcome, which a crash would lose."""
     items = key_read_items(run, step)
     if items and threading.get_ident() == run.services.loop_thread:
         run.journal.submit(items, lambda _: None)  # the step's own write reports a failure
@@ -41,7 +41,7 @@ def key_read_items(run: Run, step: Scope) -> list[JournalWrite]:
         item = Aside.KEY_READ.item(slot, address.key().encode())
         # The marks show the rules of a run whose first step has not finished.
         items.append(
-            item._replace(marks=hints_text(address.hints)) if run.rules.is_strict else item
+            item if run.has_legacy_journal else item._replace(marks=hints_text(address.hints))
         )
     claim = run.held.claim
     if (MAILBOX_LABEL in claim.labels or is_in_chat(claim)) and not run.keys.is_noted:

@@ -31,7 +31,6 @@ from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.commits import Commits, hidden_commit
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
-from agentnode.replay.execution.rules import Visit
 from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.execution.unreadable import keep_fields, read_recorded
@@ -43,6 +42,7 @@ from agentnode.replay.journal.inputs.recorder import Captured
 from agentnode.replay.journal.outcomes import MISMATCH
 from agentnode.replay.journal.slots import Note, Recorded, Slot
 from agentnode.replay.journal.store import Written
+from agentnode.replay.strict.gate import Visit
 from coord.client.shielding import shielded
 
 Prepare = Callable[[], Awaitable[object]]
@@ -61,13 +61,11 @@ class DurableCall:
         self._given: Given | None = None  # likewise, if it gets anything that it can change
         self._files: StepFiles | None = None  # likewise, if the run has a workspace
         self._mistakes: Sequence[JournalWrite] = ()  # to record with an effect's outcome
-        self._request: object = None  # see `Run.begin`
-        self._visit: Visit | None = None
         self._policy: Policy | None = None
         self._turn = Turn()
         self._is_replayed = False
         self._outcome = b""
-        self._commits = call.kind is Kind.EFFECT
+        self._is_command = False
         self._pending: Pending | None = None
         self._timeouts_at_start: dict[str, Timer] = {}
         self._timers: dict[str, Timer] = {}  # at its cancellation
@@ -102,7 +100,7 @@ class DurableCall:
 
     async def command(self, send: Send, prepare: Prepare | None = None) -> JournalEntry:
         """Return the entry that a command has written. `prepare` runs before each `send`."""
-        self._commits = True
+        self._is_command = True
         self._run.commands.add(ended := asyncio.get_running_loop().create_future())
         try:
             entry: JournalEntry = await self._observe(
@@ -118,7 +116,7 @@ class DurableCall:
     ) -> JournalEntry:
         """Return the entry that says how a wait has ended. `prepare` runs before a wait that is not
         replayed."""
-        scope, self._commits = self._origin.scope, bool(signals)
+        scope = self._origin.scope
         if scope is not None and scope.running:
             raise InsideStepError(
                 f"{scope.call} is still running, and a wait inside it would cut it off: wait in"
@@ -154,32 +152,21 @@ class DurableCall:
             # A parent may leave the block of its timeout before this call learns of it.
             self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
             self._expired_at_start = [at for at, one in timers.items() if one.expired()]
-        found, visit = run.begin(self._call, self._origin), None
+        self._slot = run.begin(self._call, self._origin)
+        visit = None
         try:
-            self._slot = found if isinstance(found, Slot) else await self._choose(found)
-            visit = self._visit = run.enter(self._call, self._slot, self._origin, self._commits)
-            if visit is not None and run.rules.must_admit(visit):
+            visit = run.enter(self._slot)
+            if run.rules.must_admit(visit):
                 await self._admit(visit)
-            if self._slot.cancelled:
-                await run.rules.failures.expect_cancellation(
-                    self._call, self._slot, self._origin, self._branch
-                )
-            is_command = self._commits and self._call.kind is Kind.STEP
-            if items := run.rules.items_before(self._call, self._slot, is_command=is_command):
+            if items := run.rules.items_before(self._call, self._slot, is_command=self._is_command):
                 run.journal.submit(items, lambda _: None)  # the call's write reports a failure
             recorded = self._slot.failure or run.history.outcome(self._slot)
             work = self._new(perform) if recorded is None else self._replay(recorded, read)
-            value = await (
-                work
-                if visit is None or run.rules.replays_in_order
-                else self._confirmed(visit, work)
-            )
-            run.rules.leave(self._call, self._slot, self._commits)
+            value = await work
+            run.rules.leave(self._call, self._slot)
         except BaseException as error:
-            if isinstance(error, asyncio.CancelledError):
-                if visit is not None and run.rules.must_confirm(visit, is_cancelled=True):
-                    await run.rules.confirm(visit, None)
-                await self._cancelled(error)
+            if isinstance(error, asyncio.CancelledError) and visit is not None:
+                await self._cancelled(visit, error)
             if run.is_recording and not isinstance(error, GeneratorExit):
                 run.observe(self._call, self._origin, error)
             raise
@@ -236,11 +223,8 @@ class DurableCall:
     async def _admit(self, visit: Visit) -> None:
         try:
             await self._run.rules.admit(visit)
-        except asyncio.CancelledError:
+        finally:
             self._slot = visit.slot
-            if self._run.rules.replays_in_order or not self._defers_cancellation():
-                raise
-        self._slot = visit.slot
 
     def _defers_cancellation(self) -> bool:
         """Return whether an atomic step that is cancelled before it starts must continue, because
@@ -248,38 +232,8 @@ class DurableCall:
         run = self._run
         if self._call.perform is None or not (run.is_recording and self._was_cancelled):
             return False
-        self._resolve()
         is_known = run.history.outcome(self._slot) or run.may_have_committed(self._call, self._slot)
         return bool(is_known) and self._slot.failure is None
-
-    async def _confirmed(self, visit: Visit, work: Awaitable[Any]) -> Any:
-        run = self._run
-        try:
-            value = await work
-        except Exception:
-            if run.rules.must_confirm(visit):
-                await run.rules.confirm(visit, None, has_failed=True)
-            raise
-        if run.rules.must_confirm(visit):
-            await run.rules.confirm(visit, self._outcome)
-        return value
-
-    async def _choose(self, request: object) -> Slot:
-        self._request = request
-        if self._run.order.is_open and not self._run.branches.alone:
-            self._run.order.when_quiet(self._turn.finish)
-            try:
-                await self._turn.wait()
-            except asyncio.CancelledError:
-                if not self._defers_cancellation():
-                    raise
-        self._resolve()
-        return self._slot
-
-    def _resolve(self) -> None:
-        if self._request is not None:
-            request, self._request = self._request, None
-            self._slot = self._run.rules.choose(request)
 
     async def _replay(self, recorded: Recorded, read: Callable[[JournalEntry], Any]) -> Any:
         run, slot = self._run, self._slot
@@ -443,7 +397,7 @@ class DurableCall:
         except asyncio.CancelledError:
             if self._call.perform is None or not (run.is_recording and self._was_cancelled):
                 raise
-        if run.rules.checks.are_fatal:  # other branches may have changed its data meanwhile
+        if not run.has_legacy_journal:  # other branches may have changed its data meanwhile
             self._given = run.rules.checks.given_to(self._call, self._slot)
 
     async def _run_step(self) -> Any:
@@ -640,7 +594,7 @@ class DurableCall:
     def _timeouts(self) -> dict[str, Timer]:
         return {} if self._branch is None else timeouts.enclosing(self._branch)
 
-    async def _cancelled(self, error: asyncio.CancelledError) -> None:
+    async def _cancelled(self, visit: Visit, error: asyncio.CancelledError) -> None:
         """Record that the handler has cancelled the call, and wait for the turn of that."""
         run = self._run
         self._turn.finish()
@@ -650,11 +604,10 @@ class DurableCall:
             raise run.suspension() from None
         if not (run.is_recording and run.order.is_open and self._was_cancelled):
             return
-        self._resolve()
         slot = self._slot
-        if run.rules.checks.are_fatal and self._given is not None and self._call.kind is Kind.STEP:
+        if not run.has_legacy_journal and self._given is not None and self._call.kind is Kind.STEP:
             self._given.changes(slot)
-        await run.rules.failures.admit_cancellation(self._visit, self._origin, self._expired, slot)
+        await run.rules.failures.admit_cancellation(visit, self._expired)
         if slot.cancelled and slot.failure is not None:
             run.replay_output(slot)
             self._turn = Turn()

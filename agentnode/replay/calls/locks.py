@@ -82,12 +82,6 @@ _RERUN: Final = (
     "Then take the lock again with {rerun}, which repeats the steps of all branches since the block"
     " began, or cancel the task. --keep does not help"
 )
-_OUTDATED: Final = (
-    "{call} would get the outcome of entry {entry}, which is from before its block had lock"
-    " {name!r}, so another holder may have changed what it read. If the block is new, guard it with"
-    " ctx.patched. If several threads or rounds ask for this lock, give each block and each of its"
-    " steps a different key"
-)
 _SURVIVED: Final = (
     "{call} was not repeated by the rerun, so its outcome in entry {entry} is from before the block"
     " took lock {name!r} again. If the block bases no write on that outcome, --keep continues with"
@@ -230,9 +224,9 @@ class Locks:
     def outdated(
         self, call: Call, recorded: Recorded
     ) -> tuple[str, JournalEntry | None, ReturnCause] | None:
-        """Return why a call may not replay an outcome from before the caller's grant, the entry
-        from which a rerun would help, and the cause. Without a rerun, the strict rules keep that
-        order anyway."""
+        """Return why a call may not replay an outcome from before the caller's grant, in the
+        form that `Run.refuse` takes. Only a rerun can bring that about, because a replay keeps the
+        recorded order."""
         run, (position, entry) = self._run, recorded
         block = next((one for one in self._around() if one.granted_at > position), None)
         if block is None or call.kind is Kind.WAIT:
@@ -244,9 +238,6 @@ class Locks:
             reason = _SURVIVED.format(**values)
             is_open = _may_be_read(call, entry) and not run.is_kept(reason)
             return (reason, None, ReturnCause.STALE_OUTCOME) if is_open else None
-        is_own_step = call.kind is Kind.STEP and not call.internal and block in _around.get()
-        if is_own_step and not (run.rules.replays_in_order or decisions):
-            return _OUTDATED.format(**values), entry, ReturnCause.CHANGED_CODE
         return None
 
     # ---- new calls
@@ -288,7 +279,7 @@ class Locks:
     def _reason(self, block: Block, request: JournalEntry) -> str:
         cause = _LOST if self._is_lost(block) else _RELEASED
         task_id = self._run.held.claim.task_id
-        return (cause + (_RERUN if self._run.rules.parking.parks_on_change else _FORK)).format(
+        return (cause + (_RERUN if self._run.rules.parking.has_records else _FORK)).format(
             name=block.name,
             entry=request.number,
             fork=cited("coord task fork", task_id, ("--after", request.number - 1)),

@@ -19,11 +19,10 @@ from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
 from agentnode.replay.execution.branches import Origin
 from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
-from agentnode.replay.execution.rules import Visit
 from agentnode.replay.execution.run import Run, Send
 from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.execution.unreadable import keep_fields, park_or_raise
-from agentnode.replay.journal.call import Call, Kind, name_of
+from agentnode.replay.journal.call import Call, name_of
 from agentnode.replay.journal.effects import Announced
 from agentnode.replay.journal.inputs.recorder import Captured
 from agentnode.replay.journal.outcomes import MISMATCH
@@ -79,16 +78,18 @@ class BlockingCall:
             return self._respecting(run.locks, perform)
 
         run.check()
-        found, visit = run.begin(call, self._origin), None
-        commits = as_entry or call.kind is Kind.EFFECT
+        self._slot = run.begin(call, self._origin)
+        visit = None
         try:
             if (gate := run.calls.held_back) is not None:
                 self._on_loop(gate.wait())
             run.check()
-            self._slot = found if isinstance(found, Slot) else run.rules.choose(found)
-            visit = run.enter(call, self._slot, self._origin, commits)
-            outcome, value = work() if visit is None else self._guarded(visit, work)
-            run.rules.leave(call, self._slot, commits)
+            visit = run.enter(self._slot)
+            if run.rules.must_admit(visit):
+                self._on_loop(run.rules.admit(visit))
+                self._slot = visit.slot
+            outcome, value = work()
+            run.rules.leave(call, self._slot)
         except Exception as error:
             if run.is_recording:
                 run.observe(call, self._origin, error)
@@ -117,21 +118,6 @@ class BlockingCall:
     def _hold(self) -> Any:
         assert self._run.services.hold is not None
         return self._on_loop(self._run.services.hold(self._slot))
-
-    def _guarded(self, visit: Visit, work: Callable[[], tuple[bytes, Any]]) -> tuple[bytes, Any]:
-        run = self._run
-        if run.rules.must_admit(visit):
-            self._on_loop(run.rules.admit(visit))
-            self._slot = visit.slot
-        try:
-            outcome, value = work()
-        except Exception:
-            if run.rules.must_confirm(visit):
-                self._on_loop(run.rules.confirm(visit, None, has_failed=True))
-            raise
-        if run.rules.must_confirm(visit):
-            self._on_loop(run.rules.confirm(visit, outcome))
-        return outcome, value
 
     def _replay(self, as_entry: bool) -> tuple[bytes, Any] | None:
         if self._slot.failure is not None and not self._slot.cancelled:

@@ -1,8 +1,7 @@
 """The tries of a step, which is run again before the handler sees how a try has ended.
 
 There are three reasons for another try: the policy of `ctx.retrying`, an outage of an integrated
-service in a strict run, and an integration that postpones the step. Only the first uses up the
-policy's attempts.
+service, and an integration that postpones the step. Only the first uses up the policy's attempts.
 
 All tries are one call, so they share its idempotency key, and the rules of replay see only its last
 outcome. Each failed try leaves an aside with the time of the next one. A long backoff is a wait
@@ -50,7 +49,7 @@ _NOT_RETRIED: Final = (
 )
 _OUTPUT_STAYS: Final = (
     "a step inside ctx.once is retried after it has emitted output, so readers would get those"
-    " chunks twice. Make the step outside the effect. A strict run stops in the middle of the"
+    " chunks twice. Make the step outside the effect. The run stops in the middle of the"
     " effect, so check what it has done. If it may run again, also pass repeatable=True, retry the"
     " task, and use `coord task resolve --keep` each time it parks"
 )
@@ -74,7 +73,7 @@ class StepPostponed(BaseException):
 def waits_out_outages(run: Run, policy: Policy | None) -> bool:
     """Return whether a call under this policy is retried during an outage."""
     is_allowed = policy is None or policy.max_attempts > 1
-    return run.rules.failures.waits_out_outages and is_allowed and run.held.claim.task_id != "local"
+    return is_allowed and run.held.claim.task_id != "local"
 
 
 class Tries:
@@ -201,7 +200,7 @@ class Tries:
         """Close a try that another one follows, in the step's own thread."""
         scope, self.scope, self.is_postponed = self.scope, None, False
         self._run.check()
-        if self._run.rules.checks.are_fatal and scope is not None and scope.given is not None:
+        if not self._run.has_legacy_journal and scope is not None and scope.given is not None:
             scope.given.changes(scope.slot)
         self.count, self._uses = self.count + 1, enclosing_uses(self._run.held)
         self._has_emitted = scope is not None and scope.has_emitted

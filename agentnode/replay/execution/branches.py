@@ -1,4 +1,4 @@
-"""The asyncio tasks of one handler.
+"""The branches of one handler: its asyncio tasks, or the jobs that other threads run for it.
 
 Replay has to know when the handler has reacted to an outcome, which branch makes a call, and which
 timeouts enclose it. asyncio does not relate tasks to each other, so a task factory does it here."""
@@ -8,17 +8,23 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+import zlib
+from collections.abc import Callable, Container, Iterator
 from contextvars import Context, ContextVar, copy_context
+from enum import IntEnum
+from functools import lru_cache, partial
 from inspect import CORO_CREATED, getcoroutinestate
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
-from agentnode.interpreter.coroutines import frame_of, unwrapped
+from agentnode.interpreter import coroutines
 from agentnode.interpreter.stack import module_of
 from agentnode.interpreter.tasks import calling_as_completed
-from agentnode.replay.execution.scope import Scope
+from agentnode.interpreter.threads import current_job, thread_states
+from agentnode.interpreter.timers import is_waiting_with_timeout
+from agentnode.replay.execution.scope import Scope, current_step
+from agentnode.replay.execution.tasks import Batch, DigestOf, numbered_task
+from agentnode.replay.journal.marks import digest
 
 HANDLER_THREAD: Final = "task-"
 """The start of the name of a handler's own thread."""
@@ -38,6 +44,16 @@ ENTRY_POINTS: Final = (
 _POOL: Final = "ThreadPoolExecutor"
 THREAD: Final = "thread"  # the hint of every thread but the handler's own
 _CLIENT: Final = "coord."  # its tasks outlive the handler that happened to start them
+_GATE: Final = "TaskContext._on_loop"  # a thread blocks there for every durable call
+
+
+class Activity(IntEnum):
+    """What the branches outside durable calls are doing. The highest one counts."""
+
+    NONE = 0
+    BUSY = 1
+    SLEEPING = 2
+    ACQUIRING = 3  # a permit, an item of a queue, or a thread of a pool
 
 
 class Branch:
@@ -45,8 +61,7 @@ class Branch:
     coroutine."""
 
     __slots__ = (
-        *("began_at", "cleanup", "function", "has_spawned", "has_waited", "hint"),
-        *("knows_failures", "parent", "timeouts", "work"),
+        *("began_at", "cleanup", "function", "has_waited", "hint", "parent", "timeouts", "work"),
     )
 
     def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
@@ -54,10 +69,8 @@ class Branch:
         self.parent = parent
         self.work = work
         self.began_at = 0  # see `Branches.events`
-        self.function = ""  # in a strict run: see `agentnode.replay.strict.records`
-        self.has_spawned = False
-        self.has_waited = False  # in a strict run: see `agentnode.replay.strict.sharing`
-        self.knows_failures = True  # of children: false if it was started before the first one
+        self.function = ""  # see `agentnode.replay.strict.records`
+        self.has_waited = False  # see `agentnode.replay.strict.sharing`
         # It was started while an exception was being handled.
         self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
         self.timeouts: dict[str, Any] | None = None  # see `timeouts.around`
@@ -77,19 +90,17 @@ class Origin(NamedTuple):
     site: str
     scope: Scope | None
     inside: str  # the part of the call's identity that names the enclosing step
-    callers: Sequence[Any] = ()  # the user's functions on the stack
     branch: str = ""
     cleanup: bool = False
-    order: int = 0  # counts the branch's calls of this function, or else those from this site
-    failed_children: tuple[str, ...] = ()  # those whose failures the caller may be reacting to
     handling: BaseException | None = None  # the caller is in an `except` or `finally` block for it
     thread: Branch | None = None  # the caller, in a plain handler
 
 
-class Branches(ABC):
-    """The tasks that one run of a handler has started and that have not ended."""
+class Branches:
+    """The branches that one run of a handler has started and that have not ended. They are numbered
+    in the order in which they start."""
 
-    def __init__(self) -> None:
+    def __init__(self, task_id: str, digest_of: DigestOf) -> None:
         self.root = Branch("", None, None)
         self.on_activity: Callable[[], None] = lambda: None
         self.context_for_task: Callable[[], Context] | None = None  # in place of a plain copy
@@ -97,10 +108,17 @@ class Branches(ABC):
         self._root_task: asyncio.Task[Any] | None = None
         self.thread = 0  # the handler's own, if it runs in one
         self.has_other_threads = False  # they have made a call
-        self.has_failed_child = False
         self.events = 0  # counts the outcomes and cancellations that the handler has seen
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
+        self.frameworks: set[str] = set()  # packages whose tasks signal each other with events
+        self._started = 0
+        self._salt = zlib.crc32(task_id.encode()) << 28  # asyncio has one set of all tasks
+        self._batch: Batch | None = None
+        self._jobs = threading.local()
+        self._fan_outs: dict[tuple[object, object], int] = {}
+        self._threads: dict[int, Branch] = {}
+        self._digest_of = digest_of
 
     def watch(self, work: Any) -> None:
         """Make the current task the root, which awaits `work`, and follow what it starts."""
@@ -171,27 +189,40 @@ class Branches(ABC):
 
     def adopted(self, work: Any) -> Any:
         """Return the coroutine to run for a task that the handler starts."""
-        return work
+        if (step := current_step()) is not None:
+            return work if step.given is None else step.given.watched(work)
+        if (frame := calling_as_completed()) is None:
+            return work
+        if self._batch is None or self._batch.frame is not frame:
+            self._batch = Batch(frame, self._digest_of)
+        return self._batch.add(work)
 
     def task_maker(self) -> Callable[..., asyncio.Task[Any]] | None:
         """Return what must create the handler's next task, or None if any task will do."""
-        return None
+        if current_step() is not None:
+            return None
+        return partial(numbered_task, self._salt + self._started)
 
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
-        frame = frame_of(work)
+        frame = coroutines.frame_of(work)
         if self._root_task is None or frame is None or module_of(frame).startswith(_CLIENT):
             return
         parent = self.running()
         parent.timeouts = None
         self._add(task, Branch(self._hint_of(parent, frame), parent, work))
 
-    @abstractmethod
     def _hint_of(self, parent: Branch, frame: FrameType) -> str:
         """Return the hint of a new branch, whose coroutine has this frame."""
+        if current_step() is not None:
+            return THREAD  # a replayed step starts no tasks, so these must not count
+        self._started += 1
+        return str(self._started)
 
     def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
-        self._others[task], branch.knows_failures = branch, self.has_failed_child
+        inherited = "" if branch.parent is None else branch.parent.function
+        branch.function = inherited or _function_mark(getattr(branch.work, "__qualname__", ""))
+        self._others[task] = branch
         branch.began_at = self.events
         task.add_done_callback(self._ended)
         self.on_activity()
@@ -200,6 +231,86 @@ class Branches(ABC):
     def _ended(self, task: asyncio.Task[Any]) -> None:
         self._others.pop(task, None)
         self.on_activity()
+
+    def calling(self) -> Branch:
+        """Return the branch of the current task or thread."""
+        if not self.thread:
+            return self.of(asyncio.current_task()) if self._others else self.root
+        if threading.get_ident() == self.thread:
+            return self.root
+        self.has_other_threads = True
+        job = current_job()
+        found: Branch | None = getattr(self._jobs, "branch", None)
+        if found is None or found.work is not job.frame:
+            found = self._jobs.branch = Branch(THREAD, self.root, job.frame)
+            found.has_waited = True  # for its thread, at least
+            found.function = _function_mark(job.name)
+            # A queued job was started with the others that run its function in its pool.
+            found.began_at = self._fan_outs.setdefault((job.queue, job.code), self.events)
+        self._threads[threading.get_ident()] = found
+        return found
+
+    def activity(self, in_calls: Container[object]) -> Activity:
+        """Return what the branches do, except for the tasks or branches that are `in_calls`."""
+        if self.thread:
+            return max(self._of_threads(in_calls), default=Activity.NONE)
+        others = ((task, one) for task, one in self.tasks() if task not in in_calls)
+        active = (pair for pair in others if not self._awaits_framework(pair[1]))
+        return max((_of_task(task, one) for task, one in active), default=Activity.NONE)
+
+    def note_waiting(self, in_calls: Container[object]) -> None:
+        """Mark the tasks that sleep or wait for a permit, except for those that are `in_calls`."""
+        for task, one in self._others.items():
+            if not (one.has_waited or task in in_calls):
+                one.has_waited = _of_task(task, one) >= Activity.SLEEPING
+
+    def _awaits_framework(self, branch: Branch) -> bool:
+        """Return whether a framework waits in this branch for another one of its tasks."""
+        parent = branch.parent and branch.parent.work
+        return bool(self.frameworks) and (
+            coroutines.package_awaiting_tasks(branch.work, parent) in self.frameworks
+        )
+
+    def _of_threads(self, in_calls: Container[object]) -> Iterator[Activity]:
+        """A pool's threads are not known until they make a call, so those of all pools count."""
+        older = {one.ident for one in self._older_threads}
+        named = {one.ident: one.name for one in threading.enumerate()}
+        for thread, state in thread_states():
+            is_own = thread == self.thread or thread in self._threads
+            # `threading` lists no ID for a thread that is starting, or that a library made itself.
+            is_new = thread not in older and (thread in named or None in named)
+            is_new = is_new and not named.get(thread, "").startswith("task-")
+            if not (is_own or is_new or state.is_of_pool()):
+                continue
+            if state.is_inside(_GATE):
+                queue = state.job().queue
+                branch = self.root if thread == self.thread else self._threads.get(thread)
+                if branch is not None and branch not in in_calls:  # it waits for a limit, say
+                    yield Activity.ACQUIRING if state.is_inside("__enter__") else Activity.BUSY
+                elif is_own and queue is not None and not queue.empty():
+                    yield Activity.ACQUIRING
+            elif state.is_inside("acquire"):
+                yield Activity.ACQUIRING if is_own else Activity.BUSY
+            elif not state.is_waiting() or ((is_own or state.is_of_pool()) and state.has_timeout()):
+                yield Activity.SLEEPING if is_own else Activity.BUSY
+
+
+@lru_cache(1_024)
+def _function_mark(name: str) -> str:
+    return f"-{digest(name, 4)}"
+
+
+def _of_task(task: asyncio.Task[Any], branch: Branch) -> Activity:
+    if task.done():
+        return Activity.NONE
+    if coroutines.is_acquiring(branch.work):
+        return Activity.ACQUIRING
+    if coroutines.is_inside(branch.work, asyncio.sleep) or is_waiting_with_timeout(branch.work):
+        return Activity.SLEEPING
+    if coroutines.is_joining(task, branch.work):
+        return Activity.NONE
+    borrows = coroutines.is_inside(branch.work, asyncio.Queue.get)
+    return Activity.ACQUIRING if borrows else Activity.BUSY
 
 
 current_branches: ContextVar[Branches | None] = ContextVar("branches", default=None)
@@ -286,5 +397,5 @@ class _Factory:
             task = self._inner(loop, work, **options)
         finally:
             branches.reporter = outer
-        branches.spawned(task, unwrapped(work))
+        branches.spawned(task, coroutines.unwrapped(work))
         return task

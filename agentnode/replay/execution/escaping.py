@@ -9,38 +9,27 @@ journal entry each exception stands for, and writes the entries that bring this 
 - A *key* names a journal entry, here one that records a failure.
 - To *drop* a failure is to append an entry that makes later replays ignore it, so that its call
   runs again. `dropping` builds that entry, and `retry` writes it when an attempt fails.
-- A *final* failure is never dropped, because the handler has already relied on it.
-- A *commitment* is a call that cannot be taken back, such as a side effect or a decision.
-  Waits for children, board writes and further children of a fan-out do not count here.
-- The handler has *acted on* a failed child if it made a commitment while it knew of the failure,
-  such as a refund in an `except` block. That child must stay failed. Any other child whose failure
-  escapes may be retried together with its parent.
-- An *origin* says where a call was made, and a *branch* is an asyncio task or a thread of the
-  handler: see `agentnode.replay.execution.branches`.
+- The handler has *acted on* a failed child if it answered the failure, as with a refund in an
+  `except` block. That child must stay failed. Any other child whose failure escapes may be retried
+  together with its parent.
 
-The rule sets, `agentnode.replay.strict` and `agentnode.replay.default`, choose the failures to
-drop. Only the default rules use `with_children`, `note_commitment` and `lost_type`."""
+`agentnode.replay.strict.rules.failures` chooses the failures to drop."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import re
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Outcome, Unhandled
 from agentnode.base.ports import JournalState, JournalWrite
-from agentnode.errors import ReplayError
-from agentnode.replay.execution.branches import Branches, Origin
 from agentnode.replay.journal import exceptions
-from agentnode.replay.journal.call import CHILD, Call
-from agentnode.replay.journal.history import History, drop_entry
+from agentnode.replay.journal.history import drop_entry
 from agentnode.replay.journal.slots import Note, Slot
 from agentnode.replay.journal.store import Journal
-from coord.common.journal_keys import CHILD_FOLLOW_UP
 
 _CHILD_RUNS_AGAIN: Final = Unhandled("a child that had failed runs again", delay_ms=1)
 _FAILURE: Final = re.compile(r"child (\S+) outcome \d+ \(failed\)\x1f")
@@ -67,9 +56,7 @@ class Raised:
     def __init__(self, held: HeldTask, journal: Journal) -> None:
         self._held, self._journal = held, journal
         self.escaped: BaseException | None = None  # the handler has ended with it
-        self.final_keys: set[str] = set()  # of the failures that a retry may not repeat
         self._by_id: dict[int, _Raised] = {}
-        self._failed_kinds = set[str]()
         self.acted_on: set[str] = set()
         self.child_retries: dict[str, Callable[[], Awaitable[bool]]] = {}
 
@@ -92,39 +79,6 @@ class Raised:
         raised = (self._by_id.get(id(one)) for one in exceptions.chain_of(error))
         return [one.key for one in raised if one is not None]
 
-    def add_child(self, child: str, name: str, retry: Callable[[], Awaitable[bool]]) -> None:
-        """Note that the handler has seen a child fail. `name` is that of its task or workflow."""
-        self.child_retries[child] = retry
-        self._failed_kinds.add(CHILD + name)
-
-    def with_children(self, origin: Origin, branches: Branches) -> Origin:
-        """Add the failed children that a call may react to. An `except` or `finally` block has a
-        current exception. Other code may know any failure, as from `return_exceptions=True`, unless
-        its branch is older than all of them."""
-        if not self.child_retries or not (origin.cleanup or branches.running().knows_failures):
-            return origin
-        error, children = sys.exception(), tuple(self.child_retries)
-        if error is not None:
-            children = tuple(filter(None, map(child_in, self.keys_in(error))))
-        return origin._replace(failed_children=children)
-
-    def note_commitment(self, call: Call, origin: Origin) -> None:
-        """Note a commitment of such a call. A wait for a child or a board write undoes nothing, and
-        neither does a further child of a fan-out."""
-        if CHILD_FOLLOW_UP.match(call.identity) or call.identity.startswith("board."):
-            return
-        if origin.cleanup or call.identity.partition(":")[0] not in self._failed_kinds:
-            self.acted_on.update(origin.failed_children)
-
-    def lost_type(self, history: History) -> ReplayError | None:
-        """Return an error if a failure that the handler once caught has escaped for lack of its
-        class. Dropping it would make the step run again, with another outcome."""
-        raised = self._by_id.get(id(self.escaped))
-        slot = None if raised is None else history.failures.get(raised.key)
-        if not slot or not slot.failure or slot.failure.position > history.last_success:
-            return None
-        return exceptions.lost_type(self.escaped)
-
     @property
     def attempt(self) -> int:
         """The number of the attempt, not counting those that ended with a lost lease."""
@@ -144,7 +98,6 @@ class Raised:
 
     async def retry(self, keys: list[str], outcome: Outcome) -> Outcome:
         """Have the next attempt repeat the failures under these keys, and return the outcome."""
-        keys = [one for one in keys if one not in self.final_keys]
         try:
             await self._journal.write_in_order(self.dropping(keys, attempt_failed=True))
         except Exception:  # the failure of the attempt must still be reported
@@ -156,8 +109,8 @@ class Raised:
 
     async def _retry_children(self) -> bool:
         """Return whether the handler has failed because of a child that runs again after all."""
-        retried, escaped, final = False, self.escaped, self.final_keys
-        for child in [child_in(one.key) for one in self._causes(escaped) if one.key not in final]:
+        retried = False
+        for child in [child_in(one.key) for one in self._causes(self.escaped)]:
             if child not in self.acted_on and (retry := self.child_retries.pop(child, None)):
                 with contextlib.suppress(Exception):  # the attempt then fails as usual
                     retried |= await retry()

@@ -1,19 +1,19 @@
-"""The interface of a rule set: the decisions in which the strict and the default rules differ.
+"""What a run and its calls need of the replay rules.
 
-A run has one `Rules` object, which `agentnode.replay.choosing` selects. Plain methods work in any
-thread, and coroutines belong to the event loop."""
+`agentnode.replay.strict.rules` implements these classes, and uses the run in turn. They keep that
+dependency from becoming an import cycle. Plain methods work in any thread, and coroutines belong to
+the event loop."""
 
-# ruff: noqa: B027 - a method that only one rule set needs does nothing by default
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
-from typing import Any, NoReturn, Protocol
+from typing import Any, NoReturn
 
 from agentnode.base.outcome import Outcome, Unhandled
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.errors import PermanentError
-from agentnode.replay.execution.branches import Branch, Branches, Origin
+from agentnode.replay.execution.branches import Branches, Origin
 from agentnode.replay.execution.scope import Given, Scope
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.history import History
@@ -24,20 +24,16 @@ Expired = Callable[[], Awaitable[list[str]]]
 """Returns the names of the timeouts around a call that have expired."""
 
 
-class Visit(Protocol):
-    """What the rules keep about one call. They may give it another slot while they admit it."""
-
-    slot: Slot
-
-
 class Rules(ABC):
     """Which record a call gets, and when it may proceed. `source` changes with the handler's file.
 
-    If `replays_in_order`, no new call starts while a record is unreached. Otherwise one may run
-    early, and `confirm` judges its outcome."""
+    A run `has_legacy_journal` if it began under the former default rules, and continues through
+    `agentnode.replay.reader`. It must keep making the calls that it made then, under the same
+    identities, and is not failed for code that those rules accepted.
 
-    is_strict: bool
-    replays_in_order: bool
+    A *visit* is what the rules keep about an open call: see `agentnode.replay.strict.gate`."""
+
+    has_legacy_journal: bool
     source: str
     branches: Branches
     history: History
@@ -45,29 +41,28 @@ class Rules(ABC):
     failures: Failures
     checks: Checks
 
+    @abstractmethod
     def in_force(self, entries: list[JournalEntry]) -> list[JournalEntry]:
         """Return the entries that count."""
-        return entries
 
     @abstractmethod
     async def load(self, entries: Sequence[JournalEntry]) -> None:
         """Read what earlier executions have left, which `history` has indexed."""
 
+    @abstractmethod
     def watch_thread(self) -> None:
         """Note that the handler runs in the current thread."""
-        self.branches.watch_thread()
 
     @abstractmethod
     def is_behind(self) -> bool:
         """Return whether an earlier run got further than this one has."""
 
+    @abstractmethod
     def before_request(self, is_model_call: Callable[[], bool]) -> None:
-        """Note that the caller is about to send an httpx request. Raises the suspension of a run
+        """Note that the caller is about to send an HTTP request. Raises the suspension of a run
         that may not send it."""
 
-    async def admit_waits(self) -> None:
-        """Judge the new waits before the run may suspend for them."""
-
+    @abstractmethod
     def excuse_waits(self, is_own: Callable[[str], bool]) -> None:
         """See `agentnode.handler.adapters.answer_for`."""
 
@@ -78,7 +73,7 @@ class Rules(ABC):
     # ---- one call, in the order in which it needs them
 
     @abstractmethod
-    def origin(self, scope: Scope | None, function: object) -> Origin:
+    def origin(self, scope: Scope | None) -> Origin:
         """See `Run.origin`."""
 
     @abstractmethod
@@ -103,16 +98,12 @@ class Rules(ABC):
         """Return a call under its final identity."""
 
     @abstractmethod
-    def count(self, call: Call, origin: Origin) -> Any:
+    def count(self, call: Call, origin: Origin) -> Slot:
         """See `Run.begin`, which holds the lock."""
 
-    def choose(self, request: Any) -> Slot:
-        """Return the slot for a request of `count`, once concurrent calls have taken theirs."""
-        raise NotImplementedError
-
     @abstractmethod
-    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
-        """Note that a call has got its slot. Return its `Visit`, if the rules need one."""
+    def visit_of(self, slot: Slot) -> Any:
+        """Return the visit of a call that `count` has given this slot."""
 
     @abstractmethod
     def must_admit(self, visit: Any) -> bool:
@@ -120,7 +111,7 @@ class Rules(ABC):
 
     @abstractmethod
     async def admit(self, visit: Any) -> None:
-        """Return when a call may run or be replayed."""
+        """Return when a call may run or be replayed. Its visit may then have another slot."""
 
     @abstractmethod
     def items_before(self, call: Call, slot: Slot, *, is_command: bool) -> Sequence[JournalWrite]:
@@ -128,9 +119,9 @@ class Rules(ABC):
 
     @abstractmethod
     def describes_key_read(self, step: Scope) -> bool:
-        """Return whether to record that a step reads its idempotency key. Raises the suspension of
-        a run that may not act."""
+        """Return whether to record that a step reads its idempotency key."""
 
+    @abstractmethod
     def returned(self, slot: Slot) -> None:
         """Note that the function of a call has returned. Raises the suspension of a run that may
         not record that."""
@@ -139,16 +130,8 @@ class Rules(ABC):
     def entry_marks(self, call: Call, slot: Slot) -> str:
         """Return the `marks` field for the entry that ends a step, or that begins an effect."""
 
-    def must_confirm(self, visit: Any, *, is_cancelled: bool = False) -> bool:
-        """Return whether a call needs `confirm`."""
-        return False
-
-    async def confirm(self, visit: Any, outcome: bytes | None, *, has_failed: bool = False) -> None:
-        """Return if the handler may see an outcome. None is an exception or a cancellation."""
-        raise NotImplementedError
-
     @abstractmethod
-    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
+    def leave(self, call: Call, slot: Slot) -> None:
         """Note that the handler observes the value of a call."""
 
     @abstractmethod
@@ -161,8 +144,8 @@ class Parking(ABC):
 
     @property
     @abstractmethod
-    def parks_on_change(self) -> bool:
-        """True if changed code would park this run."""
+    def has_records(self) -> bool:
+        """True if earlier executions have recorded a call that this one must make again."""
 
     @property
     @abstractmethod
@@ -190,9 +173,11 @@ class Parking(ABC):
     def note_of(self) -> dict[str, Any] | None:
         """Return the note for the operator, if the run is parked for a change."""
 
+    @abstractmethod
     def stop(self, error: Callable[[], BaseException]) -> None:
         """End the waiting of all calls, because the handler has ended or is being unwound."""
 
+    @abstractmethod
     async def check_outcome(self, outcome: Outcome) -> None:
         """Judge the handler's outcome while its other branches can still continue."""
 
@@ -204,8 +189,7 @@ class Parking(ABC):
 class Failures(ABC):
     """What is recorded about failed and cancelled calls, and which of them a retry repeats."""
 
-    waits_out_outages = False
-
+    @abstractmethod
     def raising(self, slot: Slot, error: BaseException) -> None:
         """Note that the handler is about to see a recorded exception."""
 
@@ -217,28 +201,19 @@ class Failures(ABC):
     def causes_of(self, slot: Slot, error: BaseException) -> list[str]:
         """Return the IDs of the failures that a retry repeats together with this one."""
 
-    async def expect_cancellation(
-        self, call: Call, slot: Slot, origin: Origin, branch: Branch | None
-    ) -> None:
-        """Block until the handler cancels an admitted call, as it did before, or return if the call
-        may run."""
-        raise NotImplementedError
-
     @abstractmethod
-    async def admit_cancellation(
-        self, visit: Any, origin: Origin, expired: Expired, slot: Slot
-    ) -> None:
+    async def admit_cancellation(self, visit: Any, expired: Expired) -> None:
         """Return when the handler may see that it has cancelled a call."""
 
+    @abstractmethod
     def describe_cancellation(
         self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
     ) -> dict[str, Any]:
         """Return what the rules record about a cancellation under these timeouts."""
-        return {}
 
+    @abstractmethod
     def refuses_late_call(self) -> bool:
         """Note a call in a run that is ending. Return whether the handler's end forbids it."""
-        return False
 
     @abstractmethod
     async def prepare_retry(self, outcome: Outcome) -> Outcome:
@@ -246,12 +221,10 @@ class Failures(ABC):
 
 
 class Checks(ABC):
-    """What happens to state that a replay would not restore by itself. If the checks `are_fatal`,
-    a doubt ends the task, and otherwise it is a warning."""
+    """What happens to state that a replay would not restore by itself."""
 
-    are_fatal = False
-    shared: Container[int] | None = ()
-    """The IDs of the objects to ignore because they outlive the run, or None if that is unknown."""
+    shared: Container[int]
+    """The IDs of the objects to ignore because they outlive the run."""
 
     @abstractmethod
     def given_to(self, call: Call, slot: Slot) -> Given | None:
@@ -268,14 +241,15 @@ class Checks(ABC):
     def lost_fields(self, outcome: bytes, returns: Any) -> list[str]:
         """Return the fields of a recorded outcome without which the run may not continue."""
 
+    @abstractmethod
     def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
         """See `Call.round_trip`."""
-        return call.round_trip(value)
 
+    @abstractmethod
     def unusable(self, call: Call, error: PermanentError) -> NoReturn:
         """Raise the error for an outcome that cannot be stored or read back."""
-        raise error
 
+    @abstractmethod
     def uses_claim(self, what: str) -> None:
         """Note that the caller uses something that differs from one claim to the next."""
 
@@ -286,16 +260,3 @@ class Checks(ABC):
     @abstractmethod
     def save_checkpoint(self, data: bytes) -> None:
         """Save a checkpoint."""
-
-    @property
-    def checkpoint_mark(self) -> str:
-        """Stands for the latest checkpoint, if the rules let a handler skip calls after one."""
-        return ""
-
-    def fetch_site(self) -> str:
-        """Return where the handler fetches messages, for a later `skips_fetch`."""
-        return ""
-
-    def skips_fetch(self, site: str) -> bool:
-        """Return whether the handler has resumed after a fetch that it made at this site."""
-        return False

@@ -42,7 +42,7 @@ from agentnode.replay.execution.open_calls import OpenCalls
 from agentnode.replay.execution.order import Order
 from agentnode.replay.execution.output import DurableOutput, is_in_chat, is_output
 from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
-from agentnode.replay.execution.rules import Rules, Visit
+from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.execution.session_grants import SessionGrants
 from agentnode.replay.execution.unawaited import ThreadCalls
@@ -78,8 +78,6 @@ class Run:
     `origin`, `begin` and `end` work in any thread, and so do the plain methods that a call uses in
     between. Everything else belongs to the event loop."""
 
-    may_continue = True  # false in the offline replay of a run that has finished
-
     def __init__(
         self, held: HeldTask, services: ContextServices, new_rules: Callable[[Run], Rules]
     ) -> None:
@@ -88,6 +86,7 @@ class Run:
         self.lock = threading.Lock()  # for the state that calls change from several threads
         self.rules = rules = new_rules(self)
         self.branches, self.history, self.source = rules.branches, rules.history, rules.source
+        self.has_legacy_journal = rules.has_legacy_journal
         self.calls = OpenCalls(self.lock)
         self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
         self.retrying: Any = None  # see `agentnode.replay.calls.retry_policy`
@@ -117,8 +116,6 @@ class Run:
         self.before_call: Callable[[], None] | None = None  # see `agentnode.handler.fetches`
         self.around_child: Callable[..., Awaitable[str]] | None = None  # runs the middleware
         self.handled_children: set[str] = set()  # a retry of the task leaves these failed
-        self.has_resumed = False  # the handler has read a checkpoint of an earlier run
-        self.has_uncommitted_steps = False  # see `waits.Handler`
         self.commits: Commits | None = None  # from the first atomic step on
         self.running_effects: set[asyncio.Future[None]] = set()
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
@@ -133,7 +130,7 @@ class Run:
         """Whether the run, or its code, comes from an earlier release. Such a run cannot apply a
         remedy, so ask this before any refusal that 0.9.0 did not have. Code without a run asks
         `held.claim.is_spared`."""
-        return self.held.claim.is_spared or not self.rules.is_strict
+        return self.held.claim.is_spared or self.has_legacy_journal
 
     @cached_property
     def effects(self) -> Effects:
@@ -330,8 +327,8 @@ class Run:
 
     # ---- calls
 
-    def origin(self, function: object = None) -> Origin:
-        """Return where the current call is made. A step passes its function."""
+    def origin(self) -> Origin:
+        """Return where the current call is made."""
         scope = current_step()
         own = scope if scope is not None and scope.owner is self else None
         if own is not None and own.call.perform and own.running:
@@ -339,7 +336,7 @@ class Run:
                 f"a durable call is inside the transaction of {own.call}, which may be rolled back"
                 " or repeated: make the call before or after the transaction"
             )
-        return self.rules.origin(own, function)
+        return self.rules.origin(own)
 
     def is_in_step(self) -> bool:
         """Return whether the caller is inside a step. A thread that was started without the
@@ -381,40 +378,39 @@ class Run:
         is_unknown = self.held.claim.handover is not None and (call.named or not self.source)
         return (is_announced or is_unknown) and not self.history.has_last_failed(slot)
 
-    def begin(self, call: Call, origin: Origin) -> Any:
-        """Count a call, which is open until `end`, and return its slot or a request for `choose`.
-        Raises StepRunningError if it could not be told from one that is open."""
+    def begin(self, call: Call, origin: Origin) -> Slot:
+        """Count a call, which is open until `end`, and return its slot. Raises StepRunningError if
+        it could not be told from one that is open."""
         if self.session_grants.held:
             self.session_grants.check_call(self, call, origin)
         if self.before_call is not None:
             self.before_call()
-        is_ambiguous = call.named or (self.in_threads and not self.rules.replays_in_order)
-        is_exclusive = call.kind is not Kind.WAIT and is_ambiguous
+        is_exclusive = call.named and call.kind is not Kind.WAIT
         with self.lock:
             if is_exclusive:
                 self.calls.check_free(call)
             if origin.scope is not None:
                 origin.scope.note_nested_call()
-            found = self.rules.count(call, origin)
+            slot = self.rules.count(call, origin)
             self.calls.add(call, is_exclusive)
         if call.kind is not Kind.WAIT:
             note_step(runs=False)
             if call.kind is Kind.EFFECT and self.reads is not None:
                 self.doubt("cached effect", f"{call} {SKIPPED_EFFECT}")
         self.order.activity()
-        return found
+        return slot
 
-    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Any:
-        """See `Rules.enter`."""
-        return self.rules.enter(call, slot, origin, commits)
+    def enter(self, slot: Slot) -> Any:
+        """Note that a call has passed the run's checks, and return its visit."""
+        return self.rules.visit_of(slot)
 
     def replayed(self, position: int) -> None:
         """Note that the handler observes a recorded outcome."""
         if self.replayed_to < position <= self.journal.inherited:
             self.replayed_to = position
 
-    def end(self, call: Call, origin: Origin, visit: Visit | None) -> None:
-        """Close a call."""
+    def end(self, call: Call, origin: Origin, visit: Any) -> None:
+        """Close a call. It has no visit if it did not get as far as `enter`."""
         if origin.scope is not None:
             origin.scope.end_nested_call()
         with self.lock:
@@ -445,8 +441,9 @@ class Run:
             self.services.warnings.warn(self.held, subject, text)
 
     def doubt(self, subject: str, text: str) -> None:
-        """Report that a replay of this code may give a wrong result. That stops a strict run."""
-        if self.rules.checks.are_fatal:
+        """End the task with a ReplayError, because a replay of this code may give a wrong result. A
+        run with a legacy journal only gets a warning."""
+        if not self.has_legacy_journal:
             self.break_with(ReplayError(text))
         self.warn_once(subject, text)
 
@@ -481,8 +478,8 @@ class Run:
         return self.rules.checks.unusable(call, problem)
 
     def check_mistakes(self) -> None:
-        """Raise the ReplayError of a strict run that has noticed a mistake in an effect."""
-        if self.rules.checks.are_fatal and isinstance(self._broken, ReplayError):
+        """Raise the ReplayError of a run that has noticed a mistake in an effect."""
+        if isinstance(self._broken, ReplayError) and not self.has_legacy_journal:
             raise self._broken
 
     def replay_output(self, slot: Slot) -> None:
@@ -574,8 +571,8 @@ class Run:
         entry: JournalEntry | None = None,
         cause: ReturnCause = ReturnCause.CHANGED_CODE,
     ) -> NoReturn:
-        """Park a run that cannot continue, or fail it if it may not be parked."""
-        if self.rules.parking.parks_on_change:
+        """Park a run that cannot continue, or fail it if it has no records."""
+        if self.rules.parking.has_records:
             self.check()
             self.rules.parking.note_change(reason, entry, cause)
             await self.park(origin)
@@ -593,7 +590,6 @@ class Run:
 
     async def drained(self) -> None:
         await self.order.drained()
-        await self.rules.admit_waits()
 
     async def flush_output(self) -> None:
         if self.output is not None:

@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple, Protocol
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import ReplayError
 from agentnode.replay.execution.branches import Branches, Origin
-from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.history import Aside
@@ -41,7 +40,7 @@ _KEPT: Final = (
 
 class _Run(Protocol):
     branches: Branches
-    rules: Rules
+    has_legacy_journal: bool
     has_ended: bool
     source: str
 
@@ -93,12 +92,12 @@ class SessionGrants:
     def check_call(self, run: _Run, call: Call, origin: Origin) -> None:
         """Report a grant that the caller holds around a durable call."""
         for grant in self._of_caller(origin.scope):
-            site = f" (at {origin.site})" if run.rules.checks.are_fatal and origin.site else ""
+            site = f" (at {origin.site})" if origin.site and not run.has_legacy_journal else ""
             self._report(run, grant, _AROUND, call, site)
 
     def check_return(self, run: _Run, step: Scope) -> list[JournalWrite]:
-        """Report a grant that a step has acquired and still holds when it returns. That keeps a
-        strict run from recording the step, so a retry meets the same error. An effect has happened,
+        """Report a grant that a step has acquired and still holds when it returns. That keeps the
+        run from recording the step, so a retry meets the same error. An effect has happened,
         so this returns the items that record the mistake with its outcome."""
         for grant in self._of_caller(step):
             try:
@@ -133,7 +132,7 @@ class SessionGrants:
 
     def _report(self, run: _Run, grant: _Grant, problem: str, call: Call, site: str = "") -> None:
         kind, name = grant.acquired.kind, grant.acquired.name
-        if run.rules.checks.are_fatal:
+        if not run.has_legacy_journal:
             self._rejected += [one.acquired for one in self._of_caller(current_step())]
         text = problem.format(kind=kind, name=name, call=call, site=site)
         run.doubt(_SUBJECT, f"{text}. {_REMEDIES[kind]}, or acquire and release it inside one step")

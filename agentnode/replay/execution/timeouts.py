@@ -11,9 +11,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from agentnode.interpreter.coroutines import is_call_of, is_joining_group
-from agentnode.interpreter.timers import Timer, is_of_asyncio, timers_of
-from agentnode.replay.execution.blocking import busy_branches
+from agentnode.interpreter.coroutines import is_call_of
+from agentnode.interpreter.timers import Timer, timers_of
 from agentnode.replay.execution.branches import Branch, Branches
 
 _PAUSE_S: Final = 10**7  # a timeout without a deadline would lose its name: see `enclosing`
@@ -22,10 +21,6 @@ _paused: Final[set[object]] = set()
 UNRECORDED: Final = (
     "outlived a timeout that did not cancel it. That timeout is not recorded, so a restarted"
     " handler may take another path: race the call against ctx.sleep instead"
-)
-REPEATED: Final = (
-    "timed out before, and replay waits for that anyio deadline again, because another task of the"
-    " handler is busy and may still produce a result: race the call against ctx.sleep instead"
 )
 
 
@@ -44,19 +39,6 @@ def around(parent: Branch) -> dict[str, Timer]:
     if parent.timeouts is None:
         parent.timeouts = enclosing(parent, 1)
     return parent.timeouts
-
-
-def expire(timer: Timer, branches: Branches) -> bool:
-    """Fire the timeout now, or return False. One of anyio runs its course while another branch,
-    even outside its scope, awaits something that is not recorded: handlers rely on getting
-    that branch's result."""
-    if timer.expired():
-        return True
-    busy = () if is_of_asyncio(timer) else busy_branches(branches)
-    if not all(is_joining_group(one.work) for one in busy):
-        return False
-    timer.reschedule(asyncio.get_running_loop().time())
-    return True
 
 
 @contextmanager

@@ -29,7 +29,7 @@ _KEEP: Final = "--keep continues without it"
 
 def may_drop(run: Run, fields: list[str], what: str) -> bool:
     """Return whether a run may lose these fields of stored state, because an operator has allowed
-    it. Otherwise the run is parked when it ends, and its guard has the reason."""
+    it. Otherwise the run is parked when it ends."""
     reason = f"{would_drop(fields, what)}. {_KEEP}"
     if not run.is_kept(reason):
         run.rules.parking.note_change(reason)
@@ -76,10 +76,8 @@ async def park_or_raise(
     run: Run, origin: Origin, error: Exception, entry: JournalEntry | None = None
 ) -> NoReturn:
     """Park a run because reading an outcome has raised `error`. With its `entry`, an operator can
-    rerun the call. Raise the error if the run may not be parked, or if no type has ever read it."""
-    if not (run.source or run.rules.is_strict) or (
-        entry is not None and is_mismatch(entry.outcome)
-    ):
+    rerun the call. Raise the error if no type has ever read it."""
+    if entry is not None and is_mismatch(entry.outcome):
         raise error
     run.check()
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")

@@ -131,7 +131,6 @@ class Handler(Protocol):
     branches: Branches
     calls: OpenCalls
     order: Order
-    has_uncommitted_steps: bool
     source: str  # "" if it detects no changes
 
     async def drained(self) -> None:
@@ -176,7 +175,6 @@ class Waits:
         self._changed = asyncio.Event()
         self._polled_s = -math.inf
         self._since_s = 0.0
-        self._noted: Pending | None = None
         self._warned: set[str] = set()
         self.cancelling = 0  # waits whose cancellation is being recorded
         self.questions: set[str] = set()  # signals with which a person answers an adapter
@@ -430,11 +428,6 @@ class Waits:
         if handler.source:
             decisions = [one for one in self._pending if is_decision(one.signals)]
             noted = [one for one in decisions if not one.mailbox][:_FEW_WAITS]
-        if handler.has_uncommitted_steps and not noted and self._noted not in self._pending:
-            # The newest wait tends to last longest. Among equal ones, the first must replay first.
-            newest = next((one.signals for one in reversed(self._pending) if one.signals), None)
-            self._noted = next((one for one in self._pending if one.signals == newest), None)
-            noted = [] if self._noted is None else [self._noted]
         token, failed_at = self._held.claim.fencing_token, self._history.last_failed_attempt
         return [
             self._note(one.slot, Note.PENDING, json.dumps(list(one.signals)).encode(), token)

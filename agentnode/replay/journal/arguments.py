@@ -16,15 +16,11 @@ from typing import Any, Final
 from agentnode.replay.journal.argument_hashes import given_fields, has_fields
 from agentnode.replay.journal.call import Call, Kind, is_decision
 from agentnode.replay.journal.functions import (
-    given_values,
     is_of_application,
     is_scalar,
-    parameter_name,
 )
 from agentnode.replay.journal.marks import SCALARS, digest
 
-_MAX_ARGUMENTS: Final = 32
-_ARGUMENT_CHARS: Final = 2
 TARGET_CHARS: Final = 4
 _MAX_MASKED_BYTES: Final = 4_096
 _SAMPLE: Final = 16
@@ -77,21 +73,6 @@ def target_mark(destination: object, content: bytes = b"") -> str:
     head, rest = _TIMES.sub(b"", content[:_MAX_MASKED_BYTES]), content[_MAX_MASKED_BYTES:]
     masked = f"{zlib.crc32(rest, zlib.crc32(head))}"
     return digest(plain_text(destination), TARGET_CHARS) + digest(masked, TARGET_CHARS)
-
-
-def argument_marks(call: Call) -> str:
-    """Return a short digest of each argument, by which `changed_argument` can name one."""
-    values = list(given_values(call).values())[:_MAX_ARGUMENTS]
-    return "".join([digest(plain_text(one), _ARGUMENT_CHARS) for one in values])
-
-
-def changed_argument(call: Call, recorded: str) -> str:
-    """Return the name of the first argument that differs from the recorded marks, or ""."""
-    own, size = argument_marks(call), _ARGUMENT_CHARS
-    for at, name in enumerate(given_values(call) if recorded else ()):
-        if own[at * size : (at + 1) * size] != recorded[at * size : (at + 1) * size]:
-            return parameter_name(call, name)
-    return ""
 
 
 def public_attributes(owner: Any) -> dict[str, Any]:

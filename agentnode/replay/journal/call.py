@@ -1,8 +1,8 @@
 """The identity of a durable call.
 
-Under the default rules, a call is identified by its key, if it has one. Otherwise its identity
-consists of the enclosing step, the name of the function and a hash of the arguments. Calls of one
-identity are told apart by a count and by `hints`. See also `agentnode.replay.strict.identity`."""
+`agentnode.replay.strict.identity` gives each call its final identity. In a legacy journal, it stays
+as this module computes it: the call's key, or else the enclosing step, the name of the function and
+a hash of the arguments."""
 
 from __future__ import annotations
 
@@ -40,7 +40,6 @@ from agentnode.replay.journal.outcomes import (
     return_type,
     round_trip,
 )
-from coord.client.mailboxes.types import MAILBOX_SIGNAL
 from coord.client.serializer.annotations import signature_of
 from coord.client.serializer.plain import plain_json
 
@@ -79,8 +78,8 @@ class Call(NamedTuple):
     target: str = ""  # see `arguments.target_mark`; of an atomic step with a key, its plain data
     perform: Callable[[Call], Any] | None = None  # of an atomic step: see `handler.atomic`
     duration_ms: int | None = None  # of the handler's own sleep
-    data: Any = None  # in a strict run: see `agentnode.replay.strict.data`
-    node: str = ""  # in a strict run: see `agentnode.replay.strict.nodes`
+    data: Any = None  # see `agentnode.replay.strict.data`
+    node: str = ""  # see `agentnode.replay.strict.nodes`
     retry: Any = None  # the policy of a step inside `ctx.retrying`
     repeatable: bool = False  # of an effect
 
@@ -259,19 +258,6 @@ def is_decision(signals: Sequence[str]) -> bool:
     """Return whether a wait for these signals is the handler's own, and does not merely follow up
     on a child, a request, an approval, a lock or a board."""
     return any(not one.startswith(_FOLLOW_UPS) for one in signals)
-
-
-def step_word(function: str) -> str:
-    """Return the identifier with which a handler makes a step of this name."""
-    is_method = function.startswith((APPROVAL, LOCK))
-    return function.partition(" ")[0] if is_method else function.removeprefix(CHILD)
-
-
-def wait_words(signals: Sequence[str]) -> tuple[str, ...]:
-    """Return the methods of the context that make such a wait."""
-    if any(one.startswith(MAILBOX_SIGNAL) for one in signals):
-        return "receive", "receive_message", "receive_batch"
-    return ("wait", "wait_any") if signals else ("sleep",)
 
 
 def legacy_identities(call: Call) -> list[str]:

@@ -193,16 +193,6 @@ def chain_of(error: BaseException) -> Iterator[BaseException]:
                 todo += one.exceptions
 
 
-def lost_type(error: BaseException | None) -> ReplayError | None:
-    """Return the error for an exception that has escaped because its class was not rebuilt."""
-    if not isinstance(error, StepFailedError) or error.has_its_type:
-        return None
-    return ReplayError(
-        f"the handler caught a {error.type_name} before, but that class cannot be rebuilt on"
-        f" replay ({error}). Catch StepFailedError as well, or handle the error inside the step"
-    )
-
-
 def lost_value(what: str) -> ReplayError:
     """Return the error for a part of an exception that the handler uses, but the journal lacks."""
     return ReplayError(

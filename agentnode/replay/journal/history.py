@@ -61,7 +61,7 @@ class Aside(StrEnum):
     UNREAD = "unread"  # the value of a step, which did not match its annotation
     GENERATED = "generated"  # the values of `Call.generated`
     CHANGES = "changes"  # see `agentnode.replay.journal.mutations`
-    CHATS = "gemini chats"  # which of its chats a strict call has added messages to
+    CHATS = "gemini chats"  # which of its chats a call has added messages to
     MESSAGES = "messages"  # see `agentnode.replay.strict.agent_objects`
 
     def key(self, slot: Slot, token: int = 0) -> str:
@@ -127,7 +127,7 @@ class History:
         self.inherited: dict[str, bytes] = {}  # outcomes of the children of a fork's source, by ID
         self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
         self.collected: dict[str, list[JournalEntry]] = {}  # see `agentnode.replay.calls.batches`
-        self.notes: list[JournalEntry] = []  # see `agentnode.replay.default.changes.past`
+        self.notes: list[JournalEntry] = []  # about parking, and operators' decisions
         self.observed_sizes: list[int] = []  # see `agentnode.replay.calls.observed`
         self.asides: dict[str, JournalEntry] = {}  # by their keys
         self.generated: dict[str, bytes] = {}  # see `agentnode.replay.calls.generated`
@@ -232,11 +232,6 @@ class History:
             return ""
         return summary_of(json.loads(record))[:_MAX_RAISED_CHARS]
 
-    def dropped_calls(self) -> set[str]:
-        """Return the calls without an outcome whose failure or cancellation was dropped."""
-        found = (one for one in self.slots.values() if one.dropped and not self.outcome(one))
-        return {one.scope for one in found if self.has_last_failed(one)}
-
     def has_last_failed(self, slot: Slot) -> bool:
         """Return whether a call's last run has failed without an effect, and that was dropped."""
         token = self.failed_under.get(slot.scope)
@@ -260,18 +255,6 @@ class History:
                     continue
                 if found.entry.state is JournalState.WAITED:
                     yield slot, found.entry.signal
-
-    def reclaim_signal(self, slot: Slot) -> None:
-        """Prepare a cancelled wait to run again. If its signal went to another wait, the first of
-        them that this run calls gets it, and the other one waits for a new signal."""
-        if slot.key not in self._passed_on:
-            return
-        again = f"{slot.address.label}:again:{digest(slot.key, 8)}"
-        is_used = any(one.taken for one in self._receivers(slot.key))
-        if is_used or (Kind.WAIT, again) in self.outcomes:
-            slot.key = again
-        else:
-            self._take_back(slot.key)
 
     def _receivers(self, key: str) -> Iterator[Slot]:
         """Yield the waits that have got the signal of a wait, one from the other."""

@@ -1,5 +1,5 @@
 """Hints and marks: what the journal records about a call besides its identity. The fields are
-described as the default rules fill them; `agentnode.replay.strict.records` has the strict form.
+described as a legacy journal has them; `agentnode.replay.strict.records` has the current form.
 
 Unlike hints, marks never select an entry, and most entries have none. A call without a key has them
 in its entry's key, after the last hint.
@@ -29,10 +29,7 @@ SCALARS: Final = (bool, int, float, Enum, UUID, Decimal, date, time, timedelta, 
 PAID: Final = "p"  # the step recorded a model call or a charge
 ATOMIC: Final = "a"  # see `agentnode.handler.atomic`
 UNNAMED: Final = "u"  # the handler's code did not name the function, so its absence proves nothing
-AFTER_SAVE: Final = "s"  # the call follows the line that saved its checkpoint
-IN_LOOP: Final = "l"  # set together with AFTER_SAVE
-PROGRAM_STAMP: Final = "~"  # precedes `Program.stamp`, wherever `code` is set
-LAMBDA_STAMP: Final = "^"  # precedes `Code.stamp`
+PROGRAM_STAMP: Final = "~"  # precedes the version of Python, wherever `code` is set
 
 
 class Hints(NamedTuple):
@@ -64,11 +61,11 @@ class Marks(NamedTuple):
     checkpoint: str = ""  # stands for the checkpoint at its start
     # Of the steps without a key, only the first after a deploy has the next two.
     source: str = ""  # stands for the handler's file
-    code: str = ""  # see `Program.mark`
+    code: str = ""  # stands for the handler's bytecode
     flags: str = ""
     values: str = ""  # stands for a closure's captured values, or see `Call.target`
-    place: str = ""  # see `Code.place_of` for a lambda, and otherwise `Code.target_of`
-    arguments: str = ""  # of a paid step: see `argument_marks`
+    place: str = ""  # stands for its place in the code
+    arguments: str = ""  # of a paid step: a short digest of each
     function: str = ""  # the function's name, for a call with a key
 
     def __str__(self) -> str:
@@ -77,10 +74,6 @@ class Marks(NamedTuple):
     @property
     def program_stamp(self) -> str:
         return _stamp_after(PROGRAM_STAMP, self.flags)
-
-    @property
-    def lambda_stamp(self) -> str:
-        return _stamp_after(LAMBDA_STAMP, self.flags)
 
 
 @functools.lru_cache(256)

@@ -291,7 +291,7 @@ def require_schema(returns: Any, name: str) -> Any:
 
 
 def refusal(text: str) -> PermanentError:
-    """Stop a strict run even if it catches the error, as an agent loop does for its tools."""
+    """Stop the run even if it catches the error, as an agent loop does for its tools."""
     doubt(text)
     return PermanentError(text)
 

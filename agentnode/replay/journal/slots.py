@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from agentnode.base.ports import JournalEntry
 from agentnode.replay.journal.call import Kind
-from agentnode.replay.journal.marks import SEPARATOR, Hints, digest, marks_in
+from agentnode.replay.journal.marks import SEPARATOR, Hints, digest
 from coord.common.journal_keys import HINT_MARK
 
 _MAX_IDENTITY_CHARS: Final = 180  # leaves space for the hints, even in four-byte characters
@@ -37,7 +37,7 @@ class Note(StrEnum):
 
 class Address(NamedTuple):
     """What the journal knows a call by. `counts` says how many calls of this identity had started,
-    for each of the groups in `matching.groups_of`. The last one counts them all."""
+    for each of the groups of a legacy journal. The last one counts them all."""
 
     kind: Kind
     named: bool
@@ -145,9 +145,3 @@ class Slot:
 def function_of(address: Address) -> str:
     """Return the function's name in the address of a step without a key."""
     return address.identity.rpartition(":")[0] or address.identity[:-12]
-
-
-def is_of_another_round(key: str, checkpoint: str) -> bool:
-    """Return whether an entry's key lacks this checkpoint mark. Older journals have no marks."""
-    found = address_in(key)
-    return found is None or marks_in(found[0].hints.marks).checkpoint != checkpoint

@@ -11,22 +11,13 @@ from typing import Any
 from agentnode.replay.journal.marks import digest
 
 
-class Source(str):
-    """The mark of the file that defines a handler."""
-
-    parts: tuple[Callable[..., Any], str, str]  # the handler, its version and the file's text
-    program: Any = None  # what the default rules have derived from those
-
-
-def source_mark(function: Callable[..., Any], version: str) -> Source:
-    """Return the source of a handler. Call this when the handler is declared, because a deploy may
-    replace the file later. Bytecode would miss a module's constants."""
+def source_mark(function: Callable[..., Any], version: str) -> str:
+    """Return the mark of the file that defines a handler. Call this when the handler is declared,
+    because a deploy may replace the file later. Bytecode would miss a module's constants."""
     try:
         path = inspect.getfile(inspect.unwrap(function))
         is_cell = function.__module__ == "__main__" and not Path(path).exists()
         text = "".join(linecache.getlines(path)) if is_cell else Path(path).read_text("latin-1")
     except OSError, TypeError, ValueError:
         text = ""
-    source = Source(digest(f"{version}\n{text}"))
-    source.parts = function, version, text
-    return source
+    return digest(f"{version}\n{text}")

@@ -90,13 +90,6 @@ class Journal:
             self.length_read = page[-1].number
         return found
 
-    async def entries_after(self, number: int) -> list[JournalEntry]:
-        """Return the later entries, including those of this run, without their outcomes."""
-        found: list[JournalEntry] = []
-        while page := await self._read(found[-1].number if found else number, True):
-            found += page
-        return found
-
     def start(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
         """Start a task that does not count as a branch of the handler."""
         return asyncio.get_running_loop().create_task(work, context=self._context.copy())

@@ -19,12 +19,11 @@ import pydantic
 
 from agentnode.interpreter.functions import captured_by, captured_names, read_only_captures
 from agentnode.interpreter.stack import module_of
-from agentnode.replay.execution.branches import Branch
+from agentnode.replay.execution.branches import Branch, Branches
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.functions import inner_function
 from agentnode.replay.journal.lease_paths import portable
 from agentnode.replay.journal.marks import SCALARS, digest
-from agentnode.replay.strict.branches import NumberedBranches
 
 _STABLE_CHARS: Final = 4
 _MAX_ITEMS: Final = 16
@@ -72,11 +71,11 @@ class Describer:
         self._seen.clear()
 
 
-class HintedBranches(NumberedBranches):
+class HintedBranches(Branches):
     """`started` has the hints of this run's branches, and their stable parts."""
 
     def __init__(self, task_id: str, describer: Describer) -> None:
-        super().__init__(task_id)
+        super().__init__(task_id, lambda _: None)
         self.started = {""}
         self._describer = describer
 

@@ -122,7 +122,6 @@ class ReaderChecks(StrictChecks):
     """A run that an earlier release began is not failed for its code. What it could do then, it
     still can, and what would end a strict run parks it."""
 
-    are_fatal = False
     shared: Outside
 
     def __init__(

@@ -50,9 +50,9 @@ _MAX_FUNCTION_CHARS: Final = 100
 
 
 class ReaderRules(StrictRules):
-    """It is not `is_strict`, so the SDK and its adapters make the calls that they made before."""
+    """With `has_legacy_journal`, the SDK and its adapters make the calls that they made before."""
 
-    is_strict = False
+    has_legacy_journal = True
     branches: HintedBranches
     parking: ReaderParking
     checks: ReaderChecks
@@ -94,8 +94,8 @@ class ReaderRules(StrictRules):
 
     # ---- identities
 
-    def origin(self, scope: Scope | None, function: object) -> Origin:
-        origin = super().origin(scope, function)
+    def origin(self, scope: Scope | None) -> Origin:
+        origin = super().origin(scope)
         branch = origin.thread or self.branches.running()
         is_cleanup = origin.handling is not None or (branch.cleanup and branch.hint != THREAD)
         return origin._replace(branch=branch.hint, cleanup=is_cleanup)
@@ -225,9 +225,6 @@ class ReaderRules(StrictRules):
         if call.kind is Kind.WAIT and left is not None and left.wait_key == visit.slot.key:
             visit.slot.deadline_ms = left.wait_deadline_ms or visit.slot.deadline_ms
 
-    def must_admit(self, visit: Visit) -> bool:
-        return visit.slot.cancelled or super().must_admit(visit)
-
     # ---- records that need not be reached
 
     def _look_for_enclosed(self) -> None:
@@ -288,8 +285,8 @@ class ReaderRules(StrictRules):
     def describes_key_read(self, step: Scope) -> bool:
         return step.slot.hints is not None or not step.slot.address.named
 
-    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
-        super().leave(call, slot, commits)
+    def leave(self, call: Call, slot: Slot) -> None:
+        super().leave(call, slot)
         if call.named:
             self.keys.succeeded(call)
 

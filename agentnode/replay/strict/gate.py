@@ -14,13 +14,12 @@ from typing import Any, Final, Protocol, TypeGuard
 from agentnode.base.ports import JournalWrite
 from agentnode.errors import TaskSuspended
 from agentnode.interpreter.coroutines import is_inside
-from agentnode.replay.execution.branches import THREAD, Branch, Origin
+from agentnode.replay.execution.branches import THREAD, Activity, Branch, Branches, Origin
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal import call as calls
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.journal.store import Written
-from agentnode.replay.strict.branches import Activity, NumberedBranches
 from agentnode.replay.strict.judge import Call, Difference, Judge, Keep, Record, Standing
 from agentnode.replay.strict.legacy import Iterables
 from agentnode.replay.strict.records import Past, Remark, Stored
@@ -68,7 +67,7 @@ class Gate:
     """`enter`, `is_open_for` and `leave` need the run's `lock`, and work in any thread. The rest
     belongs to the event loop."""
 
-    def __init__(self, run: Run, branches: NumberedBranches, past: Past, parking: _Parking) -> None:
+    def __init__(self, run: Run, branches: Branches, past: Past, parking: _Parking) -> None:
         self._run, self.past, self._lock = run, past, run.lock
         self._branches, self._parking = branches, parking
         self._judges: dict[str, Judge] = {}

@@ -10,10 +10,9 @@ import zlib
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from agentnode.replay.execution.branches import Branch
+from agentnode.replay.execution.branches import Branch, Branches
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.functions import inner_function
-from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.data import ATTRIBUTE
 from agentnode.replay.strict.gate import Visit
 
@@ -31,7 +30,7 @@ class _Use(NamedTuple):
 class Sharing:
     """The mutable values that concurrent branches have given to their calls."""
 
-    def __init__(self, branches: NumberedBranches) -> None:
+    def __init__(self, branches: Branches) -> None:
         self._branches = branches
         # The last use of each value, and the last one before it changed.
         self._uses: dict[tuple[int, str], tuple[_Use, _Use | None]] = {}

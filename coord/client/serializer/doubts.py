@@ -1,4 +1,4 @@
-"""Warnings that a value may not arrive as it was meant. In a strict run, they are errors."""
+"""Warnings that a value may not arrive as it was meant. In a handler, they are errors."""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ class Answering:
             earlier,
             files=own.files,
             _replaced=[Exchange(name, "", text) for name, text in found["replaced"]],
-            # A strict run would leave a turn out of a call's data if it held this object's methods.
+            # Replay would leave a turn out of a call's data if it held this object's methods.
             _read_previous=lambda: self._read_previous(),  # noqa: PLW0108
             _store_summary=lambda *given: self._store_summary(*given),  # noqa: PLW0108
         )

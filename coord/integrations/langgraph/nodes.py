@@ -1,4 +1,4 @@
-"""Tells a strict run which node of a graph makes a durable call."""
+"""Tells a run which node of a graph makes a durable call."""
 
 from __future__ import annotations
 
@@ -10,7 +10,14 @@ from langgraph.config import get_config
 from langgraph.runtime import get_runtime
 
 from agentnode import AsyncTaskContext
-from agentnode.handler.adapters import Node, doubt, enclosing_steps, is_strict, portable, state_of
+from agentnode.handler.adapters import (
+    Node,
+    doubt,
+    enclosing_steps,
+    has_legacy_journal,
+    portable,
+    state_of,
+)
 from coord.integrations.agent_steps import digest
 
 
@@ -36,8 +43,8 @@ def current_node(ctx: AsyncTaskContext) -> Node | None:
 
 
 def key_in_node(ctx: AsyncTaskContext, name: str, data: object) -> str | None:
-    """Identify a call within its node, as a strict run does without a key."""
-    if is_strict(ctx) or (node := current_node(ctx)) is None:
+    """Return the key that identifies a call within its node in a legacy journal."""
+    if not has_legacy_journal(ctx) or (node := current_node(ctx)) is None:
         return None
     call = digest(portable(ascii(data)))
     counts: Counter[Hashable] = state_of(ctx).setdefault(f"{__name__}.calls", Counter())

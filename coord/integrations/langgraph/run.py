@@ -26,13 +26,12 @@ from agentnode import AsyncTaskContext, PermanentError, WaitTimeoutError
 from agentnode.handler.adapters import (
     ask_person,
     distinct_steps,
+    has_legacy_journal,
     is_from_file,
     is_kept,
     is_offline,
-    is_strict,
     may_park_later,
     park,
-    parks_on_change,
     recorded_steps,
     records_inputs,
     resume_by_node,
@@ -132,7 +131,7 @@ async def run_graph(
         return uuid.uuid4().hex, "" if latest is None else latest.checkpoint["id"]
 
     identity: dict[str, Any] = {}
-    if is_strict(ctx):
+    if not has_legacy_journal(ctx):
         known = _copied(stream.identity if isinstance(stream, Audience) else input, ids=False)
         identity = {"input": known, "context": context, "configurable": given}
         input = _copied(input)  # noqa: A001 - a replay would not repeat the graph's changes to it
@@ -261,7 +260,7 @@ class _Run:
         with rate_limits(), unchanged(self.ctx, self.context), explaining_waits("call interrupt()"):
             if not await self._has_begun():
                 output, interrupts = await self._invoke(self.input)
-            elif answers and self.asking_code != self.code and parks_on_change(self.ctx):
+            elif answers and self.asking_code != self.code:
                 output, interrupts = await self._resume_after_deploy(answers)
             else:
                 output, interrupts = await self._resume(answers)

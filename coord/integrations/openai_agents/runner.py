@@ -25,7 +25,7 @@ from agents import (
 )
 
 from agentnode import AsyncTaskContext, PermanentError
-from agentnode.handler.adapters import is_recording, is_strict, park, parks_on_change, settled
+from agentnode.handler.adapters import is_recording, park, settled
 from coord.client import CoordError
 from coord.integrations.agent_steps import AgentSteps, async_context, identifying_settings
 from coord.integrations.openai_agents import approvals
@@ -109,7 +109,7 @@ async def run_agent(
                     result = await _run(durable, state, options, on_event)
                 return result
     except asyncio.CancelledError:
-        if is_strict(ctx) and is_recording(ctx):
+        if is_recording(ctx):
             await settled(ctx)  # the SDK cancels its tools without waiting for their records
         raise
     except AgentsException as error:
@@ -162,7 +162,7 @@ async def _begin(
 async def _park_for_removed_tool(steps: AgentSteps, error: Exception) -> None:
     """Park the run if the SDK misses a tool whose recorded call is yet to be replayed."""
     found = _UNKNOWN_TOOL.match(str(error))
-    if found is None or not parks_on_change(steps.ctx):
+    if found is None:
         return
     if any(steps.will_replay(f"{kind}:{found[1]}") for kind in ("approval", "tool")):
         await park(

@@ -20,7 +20,7 @@ from urllib.parse import quote
 from agents import SessionSettings
 from agents.memory.session_settings import resolve_session_limit
 
-from agentnode.handler.adapters import is_strict
+from agentnode.handler.adapters import has_legacy_journal
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put, prefix_end
 from coord.client.sync import Client as BlockingClient
 from coord.common.threads import WRITERS
@@ -87,12 +87,12 @@ class CoordSession:
 
         if run is None:
             return await self._connection.run(work)
-        if run.has_failed and is_strict(run.steps.ctx):
+        if run.has_failed and not has_legacy_journal(run.steps.ctx):
             # The SDK is saving the results of the turn's other tools. A step would make the failure
             # final, and a retry saves them with the repeated call.
             return [] if name == "get" else None
         subject = self.session_id
-        if is_strict(run.steps.ctx):  # an adapter's step is identified by its key alone
+        if not has_legacy_journal(run.steps.ctx):  # an adapter's step is identified by its key
             subject = json.dumps([self._prefix, subject, data], sort_keys=True)
         key = run.steps.next_key(f"session.{name}", subject)
         write_id = digest(f"{run.steps.ctx.task_id}/{key}")

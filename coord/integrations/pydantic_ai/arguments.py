@@ -1,4 +1,4 @@
-"""The arguments of one `agent.run` that identify a strict run, but that no `RunContext` has.
+"""The arguments of one `agent.run` that identify a run, but that no `RunContext` has.
 
 The framework passes them to no capability. They are read from the frame of the method that prepares
 the run, which `coord.integrations.internals` checks."""

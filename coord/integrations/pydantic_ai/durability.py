@@ -28,7 +28,12 @@ from pydantic_ai.models import Model
 from pydantic_ai.toolsets import FunctionToolset
 
 from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
-from agentnode.handler.adapters import is_strict, note_framework, only_calls_model, warn_of_state
+from agentnode.handler.adapters import (
+    has_legacy_journal,
+    note_framework,
+    only_calls_model,
+    warn_of_state,
+)
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
 from coord.integrations.model_calls.watching import Role, Watch
@@ -107,7 +112,8 @@ class CoordDurability(BaseDurabilityCapability[Any]):
 
     def get_wrapper_toolset(self, toolset: Any) -> Any:
         """Note the arguments of a run. The framework calls this while it prepares each one."""
-        if (task := async_context("CoordDurability")) is not None and is_strict(task):
+        task = async_context("CoordDurability")
+        if task is not None and not has_legacy_journal(task):
             arguments.note()
         return super().get_wrapper_toolset(toolset)
 
@@ -118,7 +124,7 @@ class CoordDurability(BaseDurabilityCapability[Any]):
             return await handler()
         delegates.note_durable_run(ctx)
         note_framework(task, "pydantic_ai", "pydantic_graph")
-        identity = inputs.identity_of(ctx) | arguments.of(ctx) if is_strict(task) else {}
+        identity = {} if has_legacy_journal(task) else inputs.identity_of(ctx) | arguments.of(ctx)
         steps = await AgentSteps.begin(task, self.name, ctx.prompt, **identity)
         for toolset in ctx.agent.toolsets:
             for tool in toolset.tools.values() if isinstance(toolset, FunctionToolset) else ():
@@ -130,7 +136,7 @@ class CoordDurability(BaseDurabilityCapability[Any]):
                     result = await super().wrap_run(ctx, handler=handler)
         finally:
             _run.reset(token)
-        if is_strict(task):
+        if not has_legacy_journal(task):
             await stamps.record(steps, result)
         return result
 
@@ -164,7 +170,8 @@ class CoordDurability(BaseDurabilityCapability[Any]):
     async def durable_sleep(self, seconds: float) -> None:
         """Suspend the task between polls of a provider's background job, or before a retry."""
         steps, duration_ms = _current_run().steps, math.ceil(seconds * 1000)
-        if is_strict(steps.ctx):  # the duration identifies the sleep, and a backoff has jitter
+        if not has_legacy_journal(steps.ctx):
+            # The duration identifies the sleep, and a backoff has jitter.
             duration_ms = await steps.value("delay", duration_ms)
         await steps.ctx.sleep(duration_ms, key=steps.next_key("sleep"))
 

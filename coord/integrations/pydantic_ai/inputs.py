@@ -1,4 +1,4 @@
-"""The recorded inputs of model requests and tool calls, and the data that identifies a strict run.
+"""The recorded inputs of model requests and tool calls, and the data that identifies a run.
 
 Both leave out timestamps, run IDs and metadata, which the model does not see."""
 

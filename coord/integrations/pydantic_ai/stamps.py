@@ -1,6 +1,6 @@
 """Gives the messages of a replayed run the timestamps and IDs that they had when it first ended.
 
-The framework draws them again on every replay. They are data under the strict rules, so a step that
+The framework draws them again on every replay. They count as data, so a step that
 stores the messages would otherwise park the run."""
 
 from __future__ import annotations

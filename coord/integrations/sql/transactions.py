@@ -159,13 +159,14 @@ class _Transaction:
         return self._execution.committed(data)
 
     def _check_lost_commit(self, error: BaseException) -> None:
-        """Stop a strict run, whose handler could catch the error and rely on the writes. A conflict
+        """Stop the run, whose handler could catch the error and rely on the writes. A conflict
         or an outage is no mistake of the function, and can undo any transaction."""
         execution, cause = self._execution, self._after_commit
         if (
             cause is None
             or cause is not error
-            or not (execution.is_strict and execution.is_observed)
+            or execution.has_legacy_journal
+            or not execution.is_observed
         ):
             return
         if not is_transient(cause) and outage_delay_ms(cause) is None:
@@ -261,7 +262,7 @@ class _Transaction:
         if data is not None:
             return data
         if self._lost_markers is not None and (reason := self._lost_markers(connection)):
-            if self._execution.is_strict:
+            if not self._execution.has_legacy_journal:
                 self._execution.abort(
                     PermanentError(f"{self._name!r} did not run, because {reason}")
                 )
@@ -316,8 +317,8 @@ class _Transaction:
         """Run the function and flush its session. Return its outcome as it is stored."""
         call = self._execution.call
         assert call.function is not None
-        is_strict = self._execution.is_strict
-        confined = writing_only_to(connection, self._refuse_write) if is_strict else nullcontext()
+        is_legacy = self._execution.has_legacy_journal
+        confined = nullcontext() if is_legacy else writing_only_to(connection, self._refuse_write)
         with database.kept_open(connection, self._name), confined:
             try:
                 value = call.function(given, *call.args[1:], **call.kwargs)

@@ -1,1 +1,1 @@
-"""The strict side of `execution/rules.py`. Start at `matching`, which creates the other parts."""
+"""Implements `execution/rules.py`. Start at `matching`, which creates the other parts."""

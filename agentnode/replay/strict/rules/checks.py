@@ -6,7 +6,7 @@ import contextlib
 import itertools
 import json
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from functools import cached_property
 from types import FunctionType
 from typing import Any, Final, NoReturn
@@ -52,7 +52,7 @@ RUN_AGAIN: Final = (
 
 
 class StrictChecks(Checks):
-    are_fatal = True
+    shared: Container[int] = ()
 
     def __init__(self, run: Run, application: Application, visits: Mapping[Slot, Visit]) -> None:
         self._run, self._application, self._visits = run, application, visits

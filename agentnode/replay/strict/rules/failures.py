@@ -13,7 +13,7 @@ from typing import Any, Final
 from agentnode.base.outcome import Failed, Outcome, bounded
 from agentnode.interpreter.patches import future_of
 from agentnode.replay.execution import timeouts
-from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.branches import Branches
 from agentnode.replay.execution.escaping import child_in
 from agentnode.replay.execution.rules import Expired, Failures
 from agentnode.replay.execution.run import Run
@@ -23,7 +23,6 @@ from agentnode.replay.journal.history import failure_id
 from agentnode.replay.journal.marks import scope_in
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers, Failure
-from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.effects import EffectKeys
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.records import name_and_data
@@ -41,12 +40,10 @@ _FINAL: Final = (
 
 
 class StrictFailures(Failures):
-    waits_out_outages = True
-
     def __init__(
         self,
         run: Run,
-        branches: NumberedBranches,
+        branches: Branches,
         parking: StrictParking,
         answers: Answers,
         visits: Mapping[Slot, Visit],
@@ -108,9 +105,7 @@ class StrictFailures(Failures):
                 keys.append(slot.failure.entry.stored_key)
         return keys
 
-    async def admit_cancellation(
-        self, visit: Visit, origin: Origin, expired: Expired, slot: Slot
-    ) -> None:
+    async def admit_cancellation(self, visit: Visit, expired: Expired) -> None:
         """A cancellation is an outcome too. A timeout that fires while earlier outcomes remain
         shows that this replay is slower than the run was."""
         last = self.last_observed.get(visit.scope)

@@ -15,7 +15,7 @@ from typing import Any, Final, NoReturn
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.interpreter.functions import place_of
 from agentnode.interpreter.stack import calling_site
-from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.branches import Branches, Origin
 from agentnode.replay.execution.pacing import pause_loading
 from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.run import Run
@@ -27,8 +27,7 @@ from agentnode.replay.journal.marks import Hints, Marks, hints_text, scope_mark
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers
 from agentnode.replay.strict.application import Application
-from agentnode.replay.strict.branches import NumberedBranches
-from agentnode.replay.strict.data import OWNER
+from agentnode.replay.strict.data import OWNER, Reader, UnusableError
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Standing
@@ -62,16 +61,15 @@ _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets
 class StrictRules(Rules):
     """`handler` is the function that the run executes."""
 
-    is_strict = replays_in_order = True
-    branches: NumberedBranches
+    has_legacy_journal = False
     parking: StrictParking
     failures: StrictFailures
     checks: StrictChecks
 
     def __init__(self, run: Run, source: str, handler: object) -> None:
         run = weakref.proxy(run)  # collecting the cycles of finished runs would stall a busy worker
-        self._run, self.source, self.application = run, str(source), Application(handler)
-        self.branches = branches = NumberedBranches(run.held.claim.task_id)
+        self._run, self.source, self.application = run, source, Application(handler)
+        self.branches = branches = Branches(run.held.claim.task_id, _digest_of)
         self.history = history = History(is_exact=True)
         self._visits: dict[Slot, Visit] = {}  # the open calls
         self._answers = answers = Answers()
@@ -116,10 +114,10 @@ class StrictRules(Rules):
         self.gate.iterables = None
 
     def watch_thread(self) -> None:
-        super().watch_thread()
+        self.branches.watch_thread()
         self._threads.watch()
 
-    def origin(self, scope: Scope | None, function: object) -> Origin:
+    def origin(self, scope: Scope | None) -> Origin:
         site = calling_site()
         thread = self.branches.calling() if self._run.in_threads else None
         if scope is None and self.branches.has_other_threads:
@@ -255,7 +253,7 @@ class StrictRules(Rules):
         own = f"{name_and_data(address)[0]}:{call.data.digest}#{address.counts[-1]}"
         return f"{outer.slot.alias or outer.slot.scope}/{own}"
 
-    def enter(self, call: Call, slot: Slot, origin: Origin, commits: bool) -> Visit:
+    def visit_of(self, slot: Slot) -> Visit:
         return self._visits[slot]
 
     def must_admit(self, visit: Visit) -> bool:
@@ -263,7 +261,7 @@ class StrictRules(Rules):
         if self.parking.change or visit.unstable or (is_effect and self._objection_to(visit)):
             return True
         if visit.judge is None:
-            return False
+            return visit.slot.cancelled
         with self._run.lock:
             return visit.slot.cancelled or not self.gate.is_open_for(visit)
 
@@ -318,7 +316,7 @@ class StrictRules(Rules):
     def describes_key_read(self, step: Scope) -> bool:
         return True
 
-    def leave(self, call: Call, slot: Slot, commits: bool) -> None:
+    def leave(self, call: Call, slot: Slot) -> None:
         is_threaded = (
             self.branches.has_other_threads and threading.get_ident() != self._run.loop_thread
         )
@@ -364,6 +362,9 @@ class StrictRules(Rules):
             if not self._run.is_spared:
                 self.checks.reject_later_calls(FOLLOWED.format(what=what))
 
+    def excuse_waits(self, is_own: Callable[[str], bool]) -> None:
+        """Only a legacy journal has waits that a replay may leave out."""
+
     def unbind_step(self, current_node: CurrentNode) -> None:
         """Let the calls inside the running step be skipped, because a framework resumes there at a
         checkpoint of its own. See `agentnode.replay.strict.nodes`."""
@@ -393,6 +394,13 @@ class StrictRules(Rules):
                 if judge is not None and record is not None:
                     self.parking.differs(judge.difference(record))
                     raise self._run.suspension()
+
+
+def _digest_of(values: dict[str, Any]) -> str | None:
+    try:
+        return Reader(Application()).read(values).digest
+    except UnusableError:
+        return None
 
 
 @functools.lru_cache(1_024)

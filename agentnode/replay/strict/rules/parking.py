@@ -12,11 +12,11 @@ from typing import Any, Final
 from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Unhandled, bounded
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
+from agentnode.replay.execution.branches import Branches
 from agentnode.replay.execution.rules import Parking
 from agentnode.replay.execution.run import Run
 from agentnode.replay.strict import reasons
 from agentnode.replay.strict.answers import Answers
-from agentnode.replay.strict.branches import NumberedBranches
 from agentnode.replay.strict.gate import Gate
 from agentnode.replay.strict.judge import Difference, Record
 from agentnode.replay.strict.reasons import Change
@@ -41,7 +41,7 @@ _ALSO_SKIPS: Final = (
 class StrictParking(Parking):
     """Owns the gate, which calls `differs` or `stalls` when no branch can continue."""
 
-    def __init__(self, run: Run, branches: NumberedBranches, past: Past, answers: Answers) -> None:
+    def __init__(self, run: Run, branches: Branches, past: Past, answers: Answers) -> None:
         self._run, self._answers = run, answers
         self.gate = Gate(run, branches, past, weakref.proxy(self))
         self.revocations = Revocations((), "")
@@ -51,7 +51,7 @@ class StrictParking(Parking):
         self.has_result = False  # it has returned, and reached every record
 
     @property
-    def parks_on_change(self) -> bool:
+    def has_records(self) -> bool:
         return any(self.gate.past.records.values())
 
     @property

@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from contextlib import suppress
+from collections.abc import Callable
 from operator import attrgetter
 from types import FrameType
 from typing import Any
 
 from agentnode.interpreter.coroutines import arguments_of, unwrapped
 from agentnode.interpreter.tasks import awaitables_of
-from agentnode.replay.strict.application import Application
-from agentnode.replay.strict.data import Reader, UnusableError
+
+DigestOf = Callable[[dict[str, Any]], str | None]
+"""Returns a digest of the data in a coroutine's arguments, or None if they cannot be read."""
 
 
 class NumberedTask(asyncio.Task[Any]):
@@ -49,7 +50,8 @@ class Batch:
     """The coroutines of one `as_completed`. Its tasks take them in the order of its argument, or
     in that of their data if the argument has none."""
 
-    def __init__(self, frame: FrameType) -> None:
+    def __init__(self, frame: FrameType, digest_of: DigestOf) -> None:
+        self._digest_of = digest_of
         self.frame: FrameType | None = frame
         self._positions = {id(unwrapped(one)): at for at, one in enumerate(awaitables_of(frame))}
         self._works: list[Any] = []
@@ -67,7 +69,7 @@ class Batch:
 
     def _key_of(self, work: Any) -> tuple[int, str]:
         work = unwrapped(work)
-        if id(work) not in self._positions and inspect.iscoroutine(work):
-            with suppress(UnusableError):
-                return 0, work.__qualname__ + Reader(Application()).read(arguments_of(work)).digest
+        is_unordered = id(work) not in self._positions and inspect.iscoroutine(work)
+        if is_unordered and (data := self._digest_of(arguments_of(work))) is not None:
+            return 0, work.__qualname__ + data
         return self._positions.get(id(work), 0), ""
