@@ -15,7 +15,7 @@ from starlette.routing import Mount, Route
 from agentnode import Agent, Context
 from coord.integrations.chat import Turn, chat_app, chat_task
 
-agent = Agent(queue="chat", strict=True)
+agent = Agent(queue="chat")
 
 
 async def model(chunks: int) -> AsyncIterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agentnode import Agent, Context
 from bench.apps.agent_work import QUEUE
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def think(run: int, step: int) -> str:

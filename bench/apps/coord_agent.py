@@ -11,6 +11,7 @@ from bench.apps.agent_work import QUEUE, STEPS, think
 
 LINGER_S = 3.0
 
+# An older checkout may run this agent, and must follow the same replay rules.
 agent = Agent(strict=True, record_inputs="BENCH_RECORD_INPUTS" in os.environ)
 
 

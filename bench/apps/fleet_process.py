@@ -26,12 +26,12 @@ MAX_SUBMITTING = 1_000  # one batch; more would spend their timeout in the clien
 GIVE_UP_S = 120.0
 FIRST_ATTEMPT = "x" * 100
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def think(ctx: Context, seconds: float) -> str:
     await asyncio.sleep(seconds)
-    return FIRST_ATTEMPT if ctx.handover is None else "resumed"  # strict: only a step may read it
+    return FIRST_ATTEMPT if ctx.handover is None else "resumed"  # only a step may read it
 
 
 @agent.task(queue=QUEUE)

@@ -1,4 +1,4 @@
-"""A strict conversation that grows by 2 KB a turn, fails once at its end, and resumes.
+"""A conversation that grows by 2 KB a turn, fails once at its end, and resumes.
 
 It prints its costs as JSON. A sampling profiler separates the SDK's CPU time from the framework's.
 Memory is the growth of the whole process's peak, after a short conversation has warmed it up."""
@@ -33,7 +33,7 @@ _OTHERS = (
 _SAMPLE_S = 0.002
 _LAST_TURNS = 24  # two rounds of the saver's retention
 
-agent = Agent(strict=True)
+agent = Agent(strict=True)  # so that an older checkout follows the same replay rules
 
 
 class Meter(selectors.DefaultSelector):

@@ -4,7 +4,7 @@ import sys
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def double(number: int) -> int:

@@ -15,7 +15,7 @@ RETENTION_MS = 60_000
 SHORT_LIVED: dict[str, Any] = {"retention_ms": RETENTION_MS, "total_timeout_ms": 180_000}
 _ANSWER_BYTES = 8_000
 
-agent = Agent(queue=QUEUE, strict=True)
+agent = Agent(queue=QUEUE)
 
 
 def answer_to(name: str) -> str:

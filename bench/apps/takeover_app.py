@@ -13,7 +13,7 @@ STEP_BYTES = 4_000
 ARRIVALS, FINISH = "arrivals", "finish"
 _POLL_S = 1.0
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def think(run: str, step: int) -> str:

@@ -74,7 +74,7 @@ async def measure(
 ) -> dict[str, float]:
     """Submit all requests at once, and return the figures when the last one has ended. `switches`
     may contain "cache", "limit" and "breaker"."""
-    agent = Agent(queue=queue, strict=True)
+    agent = Agent(queue=queue)
     service, chance = Service(random.Random(1)), random.Random(2)
     rate = RATE if "limit" in switches else None
     breaker = BREAKER if "breaker" in switches else None

@@ -144,7 +144,7 @@ class _Runs:
     """Runs the handlers, and keeps track of the blobs that they store."""
 
     def __init__(self, client: Client, queue: str) -> None:
-        self.agent = Agent(queue=queue, strict=True)
+        self.agent = Agent(queue=queue)
         handlers: list[Any] = [fill, edits, idle, restore, install, large]
         self._tasks = {handler: self.agent.task()(handler) for handler in handlers}
         self._client = client

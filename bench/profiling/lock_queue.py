@@ -36,7 +36,7 @@ class HandOvers:
     short_queue: float
 
 
-_watch = SimpleNamespace()  # global, because a strict step may not change what it captures
+_watch = SimpleNamespace()  # global, because a step may not change what it captures
 
 
 async def _stamp() -> None:
@@ -46,7 +46,7 @@ async def _stamp() -> None:
 async def measure(runs: int, clock: Callable[[], float] = time.process_time) -> HandOvers:
     """Return the costs in units of `clock`. Each covers all that happens between the steps of two
     holders: the release, the grant, the claim, the replay and the end of the earlier run."""
-    agent = Agent(strict=True)
+    agent = Agent()
     _watch.clock, _watch.stamps = clock, (stamps := list[float]())
 
     @agent.task()

@@ -38,7 +38,7 @@ import asyncio
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()

@@ -48,7 +48,6 @@ from bench.scenarios import (
     metrics,
     steps,
     streams,
-    strict_steps,
     tls,
     tuning,
     workflows,
@@ -310,12 +309,6 @@ def _embedded(row: str) -> tuple[Claim, Claim]:
     return start.relaxed(1.6), memory  # 0.99 to 1.33
 
 
-def _strict_step(row: str) -> Claim:
-    text = f"Strict step, {row}: worker's CPU time, times a default step's"
-    claim = _value(0, text, (strict_steps.NAME, row, "of_default"), 1, "x")
-    return claim if strict_steps.ROWS[row] == "messages" else claim.relaxed(1.35)  # 0.88 to 1.17
-
-
 FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6).relaxed(0.21),  # 0.26 to 0.31
     floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9).relaxed(0.16),  # 0.20
@@ -512,7 +505,6 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Tasks of a map, times plain tasks", MAP, 0.8, "x", at_most=False),
     _value(0, "Memory of a workflow that waits for an approval", APPROVALS, 4_000, "bytes"),
     _value(0, "One step: times slower than a durable write", STEP, 2, "x"),
-    *map(_strict_step, strict_steps.ROWS),
     *[
         _value(0, f"Workspace: {row}", (workspace.NAME, row, figure), bound, unit)
         for row, figure, bound, unit in (

@@ -378,7 +378,7 @@ FOLDER_ORDER = {
         "base",
         "interpreter",
     ),
-    "agentnode.replay": ("default", "reader", "strict", "calls", "execution", "journal"),
+    "agentnode.replay": ("reader", "calls", "strict", "execution", "journal"),
     "coord.replication": ("host", "peers", "raft", "engine", "storage"),
 }
 ENTRY_POINTS = {

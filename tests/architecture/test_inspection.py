@@ -20,11 +20,7 @@ INSPECTING = {
         "coroutines debuggers functions gemini_chats hooks internals patches references source"
         " stack tasks threads timers tracebacks"
     ),
-    # The default rules are frozen, together with their inspection.
-    "agentnode.replay.default": (
-        "asides branches changes.outlook flow hints leftovers marking program reused_keys stamps"
-    ),
-    "agentnode.replay.reader": "hints",  # it computes one of their hints
+    "agentnode.replay.reader": "hints",  # it computes a hint of legacy journals
     "agentnode.replay.strict": "application changes shared_objects",
     "agentnode.base": "work.loops",
     "coord.client": "serializer.annotations",
@@ -158,7 +154,7 @@ def test_exactly_the_listed_modules_inspect_or_patch():
 
 
 @pytest.mark.parametrize(
-    "name", ["agentnode.interpreter.new", "agentnode.replay.default.new", "coord.integrations.sse"]
+    "name", ["agentnode.interpreter.new", "agentnode.replay.reader.new", "coord.integrations.sse"]
 )
 def test_no_package_is_exempt(name):
     found = unexpected({name: "import gc; gc.get_referents(value)"})

@@ -65,7 +65,6 @@ WORDING = {
 }
 # These look for one given text in another, whatever its words are.
 LOOKUPS = {
-    "agentnode.replay.default.rules": "is_kept",
     "agentnode.replay.strict.effects": "objection replaces_entry",
     "coord.client.diagnosis.calls": "failed_call",
     "coord.integrations.mcp.tools": "search",
@@ -74,7 +73,6 @@ LOOKUPS = {
 NOT_MESSAGES = {
     "agentnode.hosting.namesakes": "are_namesakes",
     "agentnode.releases.project": "_objection_to_content",
-    "agentnode.replay.default.asides": "__init__ changes",
     "agentnode.replay.reader.arguments": "watch",
     "agentnode.replay.strict.judge": "difference",
     "agentnode.replay.strict.reasons": "_is_of_attribute",

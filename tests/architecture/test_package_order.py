@@ -1,10 +1,6 @@
 """The top-level packages import each other in the documented order, and unit tests mirror them."""
 
 import re
-import subprocess
-import sys
-
-import pytest
 
 from tests.architecture.test_import_arrows import (
     PACKAGES,
@@ -37,44 +33,15 @@ def test_imports_run_one_way():
     assert not offenders(modules(), lambda path: upward(module_name(path), imports(path)))
 
 
-def test_only_the_choice_of_rules_imports_the_default_rules():
-    def default_rules(path):
-        return sorted(one for one in imports(path) if one.startswith("agentnode.replay.default"))
+def test_only_the_choice_of_rules_imports_the_reader():
+    def reader(path):
+        return sorted(one for one in imports(path) if one.startswith("agentnode.replay.reader"))
 
-    importers = offenders(modules(), default_rules)
-    outside = {one for one in importers if not one.startswith("agentnode.replay.default")}
+    importers = offenders(modules(), reader)
+    outside = {one for one in importers if not one.startswith("agentnode.replay.reader")}
     assert outside == {"agentnode.replay.choosing"}
 
 
-ONE_RUN = """
-import asyncio, sys
-from agentnode import Agent, Context
-from coord.testing import LocalCluster
-
-agent = Agent(strict=sys.argv[1] == "True")
-
-@agent.task()
-async def work(ctx: Context) -> int:
-    await ctx.uuid()
-    await ctx.sleep(1)
-    async with ctx.lock("one"):
-        return await ctx.step(abs, -1)
-
-async def main():
-    async with LocalCluster() as cluster:
-        cluster.work(agent)
-        assert await (await work.submit()).result() == 1
-
-asyncio.run(main())
-print("agentnode.replay.default" not in sys.modules)
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("strict", ["True", "False"])
-def test_a_strict_run_never_loads_the_default_rules(strict):
-    command = [sys.executable, "-c", ONE_RUN, strict]
-    assert subprocess.check_output(command, text=True, cwd=ROOT).split()[-1] == strict
 
 
 def test_the_strict_judge_is_pure():

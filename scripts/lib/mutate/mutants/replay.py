@@ -8,8 +8,6 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 
 _PROGRAMS: Final = "tests/property/test_replay_programs.py"
 _IDENTITY: Final = "tests/unit/agentnode/replay/test_replay_identity.py"
-_INVARIANTS: Final = "tests/unit/agentnode/replay/test_replay_invariants.py"
-_VERIFIER: Final = "agentnode/replay/default/changes/verifier.py"
 _JUDGE: Final = "agentnode/replay/strict/judge.py"
 _VERDICTS: Final = "tests/scenario/test_judge_scenarios.py"
 _FAILURES: Final = "tests/unit/agentnode/replay/test_replay_failures.py"
@@ -25,46 +23,18 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _VERDICTS,
     ),
     mutant(
-        "rejected-approval-is-skipped",
-        _VERIFIER,
-        "return self.is_edited or self.role in (Role.DECISION, Role.EFFECT)",
-        "return self.role is Role.EFFECT",
-        _INVARIANTS,
+        "keep-runs-a-call-before-an-approval",
+        _JUDGE,
+        "Keep.NOTHING if is_guarded or (",
+        "Keep.NOTHING if (",
+        _VERDICTS,
     ),
     mutant(
         "keep-skips-a-decision",
-        _VERIFIER,
-        "or (record.role is Role.DECISION and is_gone(record))",
-        "",
-        _INVARIANTS,
-    ),
-    mutant(
-        "commitment-loses-its-basis",
-        _VERIFIER,
-        "        if call.skipped:\n",
-        "        if False:\n",
-        _INVARIANTS,
-    ),
-    mutant(
-        "lambda-gets-another-outcome",
-        _VERIFIER,
-        "return match.has_same_body or match.is_only_edit",
-        "return True",
-        _INVARIANTS,
-    ),
-    mutant(
-        "closure-keeps-a-stale-outcome",
-        _VERIFIER,
-        "if match.may_differ and not match.has_same_values:",
-        "if False:",
-        _INVARIANTS,
-    ),
-    mutant(
-        "renamed-step-is-paid-to-find-out",
-        _VERIFIER,
-        "if (record.is_edited or record.is_paid or record.must_be_reached) and is_gone(record)",
-        "if False",
-        _INVARIANTS,
+        _JUDGE,
+        "Difference(record, call, Keep.NOTHING if record.is_decision else Keep.SKIP)",
+        "Difference(record, call, Keep.SKIP)",
+        _VERDICTS,
     ),
     mutant(
         "outcomes-replay-in-the-order-of-the-calls",
@@ -110,9 +80,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "bound-object-is-no-hint",
-        "agentnode/replay/default/hints.py",
+        "agentnode/replay/reader/hints.py",
         "bound.append(function.__self__)",
         "bound.append(None)",
-        _IDENTITY,
+        "tests/compat/test_reader.py",
     ),
 )
