@@ -33,13 +33,13 @@ def test_imports_run_one_way():
     assert not offenders(modules(), lambda path: upward(module_name(path), imports(path)))
 
 
-def test_only_the_choice_of_rules_imports_the_reader():
+def test_only_the_choice_of_rules_and_the_check_import_the_reader():
     def reader(path):
         return sorted(one for one in imports(path) if one.startswith("agentnode.replay.reader"))
 
     importers = offenders(modules(), reader)
     outside = {one for one in importers if not one.startswith("agentnode.replay.reader")}
-    assert outside == {"agentnode.replay.choosing"}
+    assert outside == {"agentnode.replay.choosing", "agentnode.offline.preview"}
 
 
 

@@ -60,7 +60,7 @@ agent = agentnode.Agent()
 
 @agent.task()
 async def double(ctx: agentnode.Context, number: int) -> int:
-    return await ctx.step(lambda: 2 * number)
+    return await ctx.step(lambda: 2 * number, key="double")
 
 @agent.workflow()
 def review():
@@ -109,9 +109,11 @@ agent = Agent()
 
 @agent.task(retry=Retry(2))
 async def job(ctx: Context, fails: bool) -> None:
-    await ctx.step(str, 1)
-    if fails and ctx.attempt == 1:
-        raise ValueError("red \\x1b[31m")
+    def work() -> None:
+        if fails and ctx.attempt == 1:
+            raise ValueError("red \\x1b[31m")
+
+    await ctx.step(work)
 
 agent.run(job, False)
 assert "structlog" not in sys.modules
