@@ -12,7 +12,7 @@ from types import (
 from typing import Any, Final
 
 from agentnode.interpreter.internals import private
-from agentnode.interpreter.stack import frames_from, module_of
+from agentnode.interpreter.stack import module_of
 
 _AS_COMPLETED: Final = asyncio.as_completed.__code__
 _GATHER: Final = asyncio.gather.__code__
@@ -21,9 +21,11 @@ _MACHINERY: Final = ("asyncio.", "agentnode.replay.", "coord.testing.")
 
 
 def calling_as_completed() -> FrameType | None:
-    """Return the frame of the `as_completed` that is creating a task, if it is."""
+    """Return the frame of the `as_completed` that is creating a task, if it is. This runs for
+    every task, including those with which the client records a step."""
     is_own_task = True
-    for frame in frames_from(sys._getframe(1)):
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
         if (code := frame.f_code) is _AS_COMPLETED:
             return frame if is_own_task else None
         if code is _GATHER or code.co_flags & inspect.CO_COROUTINE:
@@ -32,6 +34,7 @@ def calling_as_completed() -> FrameType | None:
             is_own_task |= code.co_name == "ensure_future"
         elif not module_of(frame).startswith(_MACHINERY):
             is_own_task = False  # a generator that it consumes may create tasks of its own
+        frame = frame.f_back
     return None
 
 
