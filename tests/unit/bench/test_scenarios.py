@@ -150,7 +150,7 @@ def test_a_full_run_measures_all_claims_that_need_no_other_system(tmp_path: Path
         for claim, finding in zip(CLAIMS, findings, strict=True)
         if finding.met is None and not claim.peer
     ]
-    assert unmeasured == [*[0] * 15, 9, 9, 9, *[0] * 63]
+    assert unmeasured == [*[0] * 15, 9, 9, 9, *[0] * 59]
 
 
 def test_two_lines_of_a_client_that_come_together_are_both_read(tmp_path: Path) -> None:
