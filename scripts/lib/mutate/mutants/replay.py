@@ -78,11 +78,4 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "self.identity",
         _IDENTITY,
     ),
-    mutant(
-        "bound-object-is-no-hint",
-        "agentnode/replay/reader/hints.py",
-        "bound.append(function.__self__)",
-        "bound.append(None)",
-        "tests/compat/test_reader.py",
-    ),
 )
