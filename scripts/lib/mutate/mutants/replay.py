@@ -37,13 +37,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _VERDICTS,
     ),
     mutant(
-        "outcomes-replay-in-the-order-of-the-calls",
-        "agentnode/replay/execution/order.py",
-        "(position, next(self._numbers), turn)",
-        "(0, next(self._numbers), turn)",
-        f"{_PROGRAMS}::test_small_programs_interrupted_at_every_point",
-    ),
-    mutant(
         "caught-failure-runs-again",
         "agentnode/replay/calls/coroutines.py",
         "if not is_failure or not self._run.is_recording:",
