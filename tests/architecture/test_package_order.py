@@ -42,8 +42,6 @@ def test_only_the_choice_of_rules_and_the_check_import_the_reader():
     assert outside == {"agentnode.replay.choosing", "agentnode.offline.preview"}
 
 
-
-
 def test_the_strict_judge_is_pure():
     found = {one.partition(".")[0] for one in imports(ROOT / "agentnode/replay/strict/judge.py")}
     assert found <= {"__future__", "collections", "dataclasses", "enum", "typing"}
