@@ -129,7 +129,6 @@ nav:
           - reference/task-context.md
           - reference/guarantees.md
           - reference/replay-rules.md
-          - reference/default-replay.md
           - reference/replay-commands.md
           - reference/task-types.md
           - reference/embedded.md
