@@ -1,8 +1,6 @@
 """Deploys behave as docs/guides/deploying.md says."""
 
-import pytest
-
-from agentnode import Agent, Context, TaskFailedError, hours
+from agentnode import Agent
 from tests.support.pages import Page
 
 
@@ -37,30 +35,3 @@ async def test_a_new_required_parameter_parks_a_task_until_the_rollback(cluster)
         assert (await cluster.client.tasks.explain(task.task_id)).reasons == ("PARKED",)
     cluster.work(old)
     assert await task.result() == "Hello, Ada"
-
-
-async def test_runs_keep_their_rules_through_the_switch_to_strict_mode(cluster):
-    def agent_with(*, strict: bool):
-        agent = Agent(strict=strict)
-
-        @agent.task()
-        async def count(ctx: Context) -> int:
-            await ctx.sleep(hours(1))
-            return ctx.attempt  # only the default rules allow this
-
-        return agent, count
-
-    (old, count), (new, _) = agent_with(strict=False), agent_with(strict=True)
-    async with cluster.work(old):
-        before = await count.submit()
-        await cluster.advance(minutes=1)
-    async with cluster.work(new):
-        after = await count.submit()
-        await cluster.advance(minutes=30)
-        between = await count.submit()
-        assert await before.result() == 1
-        with pytest.raises(TaskFailedError, match="ReplayError"):
-            await after.result()
-    cluster.work(old)
-    with pytest.raises(TaskFailedError, match="ReplayError"):
-        await between.result()

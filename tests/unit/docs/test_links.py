@@ -101,6 +101,7 @@ def pages() -> list[str]:
 def released_addresses(commit: str) -> set[str]:
     """Return the pages and anchors that a release's messages and alerts name."""
     command = ["git", "grep", "-hI", "docs/", commit, "--", "agentnode", "chaos", "coord", "deploy"]
+    command.append(":!agentnode/replay/default")  # only its modules' docstrings name a page
     return set(NAMED_PAGE.findall(subprocess.check_output(command, cwd=ROOT, encoding="utf-8")))
 
 

@@ -91,7 +91,7 @@ async def test_an_order_that_is_never_packed_fails(project, cluster, shop):
 
 
 async def test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour(cluster, shop):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def fulfill(ctx: Context) -> None:
@@ -111,7 +111,7 @@ async def test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour(cluste
 
 
 async def test_a_job_with_one_attempt_runs_again_after_a_crash(cluster):
-    agent, starts = Agent(strict=True), []
+    agent, starts = Agent(), []
 
     @agent.task(retry=Retry(1))
     async def job() -> None:

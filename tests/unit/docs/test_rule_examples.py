@@ -114,7 +114,7 @@ async def test_the_newest_running_build_declares_the_options(cluster):
     page, order = TYPES.module(), '{"customer": "ada", "item": "tea"}'
     cluster.work(page.agent)
     await cluster.advance(seconds=1)
-    edited = Agent(queue="shop", strict=True)
+    edited = Agent(queue="shop")
 
     @edited.task(retry=Retry(8))
     async def ship(order: dict) -> None:

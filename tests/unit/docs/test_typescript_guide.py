@@ -53,7 +53,7 @@ if (task.state === "DONE") throw new Error();
 console.log(JSON.stringify(task.result));
 """
 
-agent = Agent(queue="support", strict=True)
+agent = Agent(queue="support")
 
 
 @agent.task(durable_output=True)

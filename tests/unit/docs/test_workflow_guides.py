@@ -135,7 +135,7 @@ async def test_branches_and_timeouts(cluster: LocalCluster) -> None:
 
 
 async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> None:
-    agent, workflows = Agent(queue="shop", strict=True), cluster.client.workflows
+    agent, workflows = Agent(queue="shop"), cluster.client.workflows
 
     @agent.task()
     async def price(sku: str) -> int:
