@@ -1,4 +1,4 @@
-"""One strict task, workers with changing code for it, and the outside world that its steps see."""
+"""One task, workers with changing code for it, and the outside world that its steps see."""
 
 import asyncio
 import contextlib
@@ -58,8 +58,8 @@ class App:
         self.cluster, self.tasks = cluster, cluster.client.tasks
         self.task = self.workers = None
 
-    def build(self, body, *settings, attempts=3, strict=True, **options):
-        self.agent = agent = Agent(strict=strict, **options)
+    def build(self, body, *settings, attempts=3, **options):
+        self.agent = agent = Agent(**options)
 
         async def in_coroutine(ctx: Context):
             return await body(ctx, *settings)

@@ -71,8 +71,8 @@ def slow_disk(seconds):
 
 
 class Fleet:
-    def __init__(self, cluster, strict):
-        self.cluster, self.strict, self.agent = cluster, strict, Agent(strict=strict)
+    def __init__(self, cluster):
+        self.cluster, self.agent = cluster, Agent()
         self.tasks = cluster.client.tasks
         self.workers = None
 
@@ -97,7 +97,7 @@ class Fleet:
 
     async def deploy(self, body):
         await self.workers.stop()
-        self.agent = Agent(strict=self.strict)
+        self.agent = Agent()
         self.task(body)
         self.workers = self.cluster.work(self.agent)
 
@@ -138,9 +138,6 @@ def disk(tmp_path, monkeypatch):
     return tmp_path / "disk"
 
 
-both_fleets = pytest.mark.parametrize("fleet", [True, False], indirect=True)
-
-
-@pytest.fixture(params=[True, False], ids=["strict", "default"])
-async def fleet(cluster, disk, request):
-    return Fleet(cluster, request.param)
+@pytest.fixture
+async def fleet(cluster, disk):
+    return Fleet(cluster)

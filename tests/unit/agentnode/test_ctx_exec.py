@@ -1,4 +1,4 @@
-"""`ctx.exec` runs real commands, under both sets of replay rules."""
+"""`ctx.exec` runs real commands."""
 
 import asyncio
 import contextlib
@@ -20,10 +20,10 @@ DETACHED = """(setsid sh -c 'trap "" TERM; echo $$ > pid; exec sleep 120' &)
 until [ -s pid ]; do sleep 0.01; done; echo begun"""
 
 
-@pytest.fixture(params=[True, False], ids=["strict", "default"])
-def agent(request, tmp_path, monkeypatch):
+@pytest.fixture
+def agent(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    return Agent(strict=request.param, record_inputs=True)
+    return Agent(record_inputs=True)
 
 
 def ledger():
@@ -209,10 +209,8 @@ async def test_only_chosen_variables_identify_a_call(cluster, agent, monkeypatch
     if changed != "STAGE":
         assert (await handle.status()).name == "COMPLETED"
         assert ledger() == ["step", "effect"]
-    elif agent.registry._strict:
-        assert "'env'" in (await tasks.get(handle.task_id)).parked
     else:
-        assert ledger() != ["step", "effect"] or (await tasks.get(handle.task_id)).parked
+        assert "'env'" in (await tasks.get(handle.task_id)).parked
 
 
 async def test_git_works_in_a_workspace_across_a_suspension(cluster, agent, tmp_path):

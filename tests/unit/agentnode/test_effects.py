@@ -33,7 +33,7 @@ class Acting:
         self._is_async = form == "async"
         self._named = how == "by name"
 
-    def handle(self, act: Act, then: Callable[[BaseContext], None] = lambda _: None) -> FakeTask:
+    def handle(self, act: Act, then: Callable[[], None] = lambda: None) -> FakeTask:
         """Return a task whose handler makes `act` happen, and then calls `then`."""
 
         async def act_async() -> Any:
@@ -41,7 +41,7 @@ class Acting:
 
         def by_sync(_: object, ctx: TaskContext) -> Any:
             value = ctx.once("mail", act) if self._named else ctx.once(act, key="mail")
-            then(ctx)
+            then()
             return value
 
         async def by_async(_: object, ctx: AsyncTaskContext) -> Any:
@@ -49,7 +49,7 @@ class Acting:
                 value = await ctx.once("mail", act_async)
             else:
                 value = await ctx.once(act_async, key="mail")
-            then(ctx)
+            then()
             return value
 
         self.registry.task("work")(by_async if self._is_async else by_sync)
@@ -80,8 +80,8 @@ async def test_an_effect_happens_once_over_all_attempts(acting: Acting) -> None:
         acting.acts.append(1)
         return "sent"
 
-    def then(ctx: BaseContext) -> None:
-        if ctx.attempt < 3:
+    def then() -> None:
+        if task.claim.attempt < 3:
             raise OSError("after the effect")
 
     task = acting.handle(act, then)
@@ -260,13 +260,13 @@ async def test_outcomes_have_the_type_that_the_function_declares(form: str) -> N
 
     def sync_handler(_: object, ctx: TaskContext) -> int:
         receipt = ctx.once(pay, 7, key="pay")
-        if ctx.attempt == 1:
+        if task.claim.attempt == 1:
             raise OSError
         return receipt.number
 
     async def async_handler(_: object, ctx: AsyncTaskContext) -> int:
         receipt = await ctx.once(pay, 7, key="pay")
-        if ctx.attempt == 1:
+        if task.claim.attempt == 1:
             raise OSError
         return receipt.number
 

@@ -70,10 +70,9 @@ async def in_step(ctx: Context) -> list[bool]:
     return [before, await ctx.step(exists, "order-7")]
 
 
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("handler", [in_coroutine, in_thread, with_own_client, in_step])
-async def test_a_replay_gets_the_first_answer(cluster, handler, strict):
-    agent = Agent(strict=strict)
+async def test_a_replay_gets_the_first_answer(cluster, handler):
+    agent = Agent()
     work = agent.task(retry=Retry(1))(handler)
     cluster.work(agent)
     handle = await work.submit()

@@ -17,7 +17,7 @@ def console(monkeypatch, capsys):
 
 async def test_a_failure_shows_its_workflow_and_traceback_but_no_raw_text(console, cluster):
     logs.configure("console")
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def refund(ctx: Context, text: str) -> None:

@@ -29,7 +29,7 @@ from time import time as clock
 from agentnode import Agent, Context, Registry, TaskContext, current_context
 
 log, dice, utc_now = logging.getLogger(), random.Random(), datetime.now
-agent, MODELS, CLIENTS, done = Agent(strict=True), ["small", "large"], [object(), object()], []
+agent, MODELS, CLIENTS, done = Agent(), ["small", "large"], [object(), object()], []
 
 def act(*args, **kwargs):
     done.append(args)
@@ -499,14 +499,6 @@ async def test_a_task_that_an_earlier_release_claims_is_spared(load, cluster):
     with claiming_as_last_release():
         cluster.work(module.agent)
         assert await finishes(cluster, await module.job.submit())
-
-
-async def test_the_default_rules_only_warn(load, cluster):
-    module = load(app(TICKET).replace("strict=True", ""))
-    cluster.work(module.agent)
-    assert await finishes(cluster, await module.job.submit())
-    report = await checked(cluster.client, module.agent)
-    assert (len(report.warnings), report.is_safe) == (1, True)
 
 
 async def test_a_run_in_flight_survives_the_deploy_of_a_mistake(load, cluster):

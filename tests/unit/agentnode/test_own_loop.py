@@ -70,7 +70,7 @@ async def greet() -> str:
 
 
 async def test_a_protocol_keeps_its_attributes_under_a_lock(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def deploy(ctx: Context) -> str:
@@ -86,7 +86,7 @@ async def tenant(item: str) -> str:
 
 
 async def test_branches_have_what_a_task_factory_attaches():
-    agent, loop = Agent(strict=True), asyncio.get_running_loop()
+    agent, loop = Agent(), asyncio.get_running_loop()
 
     def inheriting(loop, work, **options):
         task = asyncio.Task(work, loop=loop, **options)

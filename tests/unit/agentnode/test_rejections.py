@@ -1,4 +1,4 @@
-"""`agentnode check` finds in the source what the strict rules reject, and a strict run agrees."""
+"""`agentnode check` finds in the source what the replay rules reject, and a run agrees."""
 
 import runpy
 import textwrap
@@ -13,7 +13,7 @@ PRELUDE = """
 import asyncio, functools, logging, queue
 from dataclasses import dataclass, field
 from agentnode import *
-agent = Agent(strict=STRICT)
+agent = Agent()
 seen, log = [], logging.Logger("app")
 
 @agent.task()
@@ -112,10 +112,10 @@ ACCEPTED = [
 ]
 
 
-def load(folder, body, *, strict):
+def load(folder, body):
     file = folder / "app.py"
     file.write_text(PRELUDE + textwrap.indent(body, "    ") + "\n")
-    return runpy.run_path(str(file), {"STRICT": strict}), file
+    return runpy.run_path(str(file)), file
 
 
 async def is_stopped(cluster, module):
@@ -131,55 +131,45 @@ async def is_stopped(cluster, module):
 @pytest.mark.parametrize(("body", "mark", "is_certain"), REJECTED)
 async def test_rejected_code_is_reported_with_its_line(cluster, tmp_path, body, mark, is_certain):
     await cluster.client.tasks.submit("default", type="child")
-    for strict in False, True:
-        module, file = load(tmp_path, body, strict=strict)
-        lines = enumerate(file.read_text().splitlines(), 1)
-        (line,) = [number for number, text in lines if text.endswith(f"# {mark}")]
-        report = await checked(cluster.client, module["agent"])
-        (text,) = report.errors + report.warnings
-        assert text.startswith(f"{file}:{line}: ")
-        assert report.is_safe is not (strict and is_certain)
-        assert text in check_text(report, ["default"], "app.py")
-        assert check_json(report, ["default"])["warnings" if report.is_safe else "errors"] == [text]
+    module, file = load(tmp_path, body)
+    lines = enumerate(file.read_text().splitlines(), 1)
+    (line,) = [number for number, text in lines if text.endswith(f"# {mark}")]
+    report = await checked(cluster.client, module["agent"])
+    (text,) = report.errors + report.warnings
+    assert text.startswith(f"{file}:{line}: ")
+    assert report.is_safe is not is_certain
+    assert text in check_text(report, ["default"], "app.py")
+    assert check_json(report, ["default"])["warnings" if report.is_safe else "errors"] == [text]
     assert await is_stopped(cluster, module)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("body", ACCEPTED)
 async def test_accepted_code_is_not_reported(cluster, tmp_path, body):
-    module, _ = load(tmp_path, body, strict=True)
+    module, _ = load(tmp_path, body)
     assert not await is_stopped(cluster, module)
     report = await checked(cluster.client, module["agent"])
     assert report.errors + report.warnings == []
 
 
-async def test_unnamed_declarations_get_the_names_of_their_data(cluster, tmp_path):
-    declarations = """
-@agent.subscribe("orders", queue="shop")
-async def bill(order: int) -> None: ...
-
-@agent.schedule(every_ms=60_000)
-async def sweep() -> None: ...
-
-@agent.schedule(every_ms=60_000, name="named")
-async def tidy() -> None: ...
-"""
-    _, file = load(tmp_path, "pass", strict=False)
-    file.write_text(file.read_text() + declarations)
-    agent = runpy.run_path(str(file), {"STRICT": False})["agent"]
-    for queue in "default", "shop":
-        await cluster.client.tasks.submit(queue, type="child")
-    report = await checked(cluster.client, agent)
-    subscription, schedule = sorted(report.warnings)
-    assert report.is_safe
-    assert subscription.startswith(f"{file}:")
-    assert subscription.endswith("Pass subscription='bill@shop' to @agent.subscribe")
-    assert schedule.endswith("Pass name='sweep' to @agent.schedule")
+@pytest.mark.parametrize(
+    ("declaration", "remedy"),
+    [
+        ('subscribe("orders", queue="shop")', "subscription='bill@shop'"),
+        ("schedule(every_ms=60_000)", "name='bill'"),
+    ],
+)
+def test_an_unnamed_declaration_is_refused_with_the_name_of_its_data(tmp_path, declaration, remedy):
+    _, file = load(tmp_path, "pass")
+    handler = f"@agent.{declaration}\nasync def bill(order: int = 0) -> None: ...\n"
+    file.write_text(file.read_text() + handler)
+    with pytest.raises(TypeError, match=remedy):
+        runpy.run_path(str(file))
 
 
 @pytest.mark.slow
 async def test_a_changed_attribute_is_reported_with_its_remedy(cluster, tmp_path):
     await cluster.client.tasks.submit("default", type="child")
-    module, _ = load(tmp_path, "await ctx.step(Cart().add)", strict=True)
+    module, _ = load(tmp_path, "await ctx.step(Cart().add)")
     (text,) = (await checked(cluster.client, module["agent"])).errors
     assert "The change is to self.count. If Cart is a client or a service" in text

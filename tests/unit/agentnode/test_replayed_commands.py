@@ -8,7 +8,7 @@ from tests.support.offline import replayed
 
 @pytest.mark.slow
 async def test_a_replay_shows_the_command_line(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def build(ctx: Context) -> None:

@@ -8,7 +8,7 @@ import pytest
 from agentnode import Agent, DefinitionWarning
 from tests.support.strict import act, app, claiming_as_last_release, world  # noqa: F401
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()
@@ -22,7 +22,7 @@ def report(item: int, window: int = 0, abandon: bool = True, id: str = ""):  # n
 
 
 def flow_of(function):
-    return Agent(strict=True).workflow(name="flow")(function)
+    return Agent().workflow(name="flow")(function)
 
 
 @pytest.mark.parametrize(

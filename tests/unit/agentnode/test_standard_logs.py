@@ -11,7 +11,7 @@ from agentnode import Agent
 from agentnode.base import logs
 from agentnode.runners.standard_logs import show_standard_logs
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()

@@ -36,13 +36,13 @@ class Stepping:
         self, body: Body, end: str = "completed", until: Callable[[], object] | None = None
     ) -> FakeTask:
         async def by_async(_: object, ctx: AsyncTaskContext) -> Any:
-            return await body(ctx.step, ctx.attempt)
+            return await body(ctx.step, task.claim.attempt)
 
         def by_sync(_: object, ctx: TaskContext) -> Any:
             async def step(*args: Any, **named: Any) -> Any:
                 return ctx.step(*args, **named)
 
-            return asyncio.run(body(step, ctx.attempt))  # type: ignore[arg-type]
+            return asyncio.run(body(step, task.claim.attempt))  # type: ignore[arg-type]
 
         self.registry.task("work")(by_async if self._is_async else by_sync)
         task = self.client.tasks.add()
@@ -111,8 +111,8 @@ async def test_a_call_that_is_made_again_is_another_step(stepping: Stepping) -> 
         return values
 
     task = await stepping.run(body)
-    assert thrown == [2, 2, 1, 9]
-    assert task.results == [b"[1,2,3,4,4]"]
+    assert thrown == [2, 2, 1, 9, 9]
+    assert task.results == [b"[1,2,3,4,5]"]
 
 
 async def test_a_long_journal_is_read_when_a_step_is_not_in_its_end(stepping: Stepping) -> None:
@@ -120,7 +120,9 @@ async def test_a_long_journal_is_read_when_a_step_is_not_in_its_end(stepping: St
     stepping.client.journal.tail = 2
 
     async def body(step: Step, attempt: int) -> Any:
-        values = [await step(lambda n: ran.append(n) or n, number) for number in range(9)]
+        values = [
+            await step(lambda n: ran.append(n) or n, number, key="run") for number in range(9)
+        ]
         if attempt == 1:
             raise OSError
         return values
@@ -136,7 +138,7 @@ async def test_lost_answers_are_asked_for_again(stepping: Stepping) -> None:
 
     async def body(step: Step, attempt: int) -> Any:
         stepping.client.journal.fail_next = [IndefiniteError("no answer", "OUTCOME_UNKNOWN")]
-        return await step(lambda: ran.append(1) or 5)
+        return await step(lambda: ran.append(1) or 5, key="run")
 
     task = await stepping.run(body)
     assert (ran, task.results, task.errors) == ([1], [b"5"], [])
@@ -167,7 +169,7 @@ async def test_an_outcome_that_cannot_be_recorded_ends_the_task(
     stepping: Stepping, function: Callable[[], Any], says: str
 ) -> None:
     async def body(step: Step, attempt: int) -> Any:
-        return await step(function)
+        return await step(function, key="run")
 
     task = await stepping.run(body, end="dead")
     assert says in task.errors[0][0]

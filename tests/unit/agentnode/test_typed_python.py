@@ -17,7 +17,6 @@ from tests.support.strict import act, app, world  # noqa: F401
 
 T = TypeVar("T")
 DAY = date(2030, 1, 2)
-both_rules = pytest.mark.parametrize("strict", [True, False])
 
 
 class Line(TypedDict):
@@ -71,7 +70,7 @@ class Row(Protocol):
     ],
 )
 async def test_a_value_arrives_equal_in_tasks_and_steps(cluster, annotation, value):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     def echo(given) -> annotation:
         return given
@@ -114,18 +113,16 @@ async def load_and_wait(ctx, load):
     return loaded
 
 
-@both_rules
 @pytest.mark.parametrize("annotation", [Row, list[Row] | None, Row | Iterator[str]])
-async def test_a_step_without_a_schema_returns_plain_json(app, strict, annotation):
-    await app.deploy(load_and_wait, returning(annotation, [{"a": 1}]), strict=strict)
+async def test_a_step_without_a_schema_returns_plain_json(app, annotation):
+    await app.deploy(load_and_wait, returning(annotation, [{"a": 1}]))
     assert (await app.result(), world.ledger) == ([{"a": 1}], ["load"])
 
 
-@both_rules
-async def test_its_other_outcomes_are_kept_for_a_corrected_annotation(app, strict):
-    await app.deploy(load_and_wait, returning(Row, {"due": DAY}), strict=strict)
+async def test_its_other_outcomes_are_kept_for_a_corrected_annotation(app):
+    await app.deploy(load_and_wait, returning(Row, {"due": DAY}))
     assert "must be plain JSON, which a value of type date is not" in await app.error()
-    await app.deploy(load_and_wait, returning(Line, {"due": DAY}), strict=strict)
+    await app.deploy(load_and_wait, returning(Line, {"due": DAY}))
     await app.retry()
     assert (await app.result(), world.ledger) == ({"due": "2030-01-02"}, ["load"])
 
@@ -146,12 +143,11 @@ async def test_unknown_names_and_streams_are_refused_before_the_call(app, annota
     assert world.ledger == []
 
 
-@both_rules
-async def test_an_effect_without_a_schema_is_refused_before_the_call(app, strict):
+async def test_an_effect_without_a_schema_is_refused_before_the_call(app):
     async def work(ctx):
         await ctx.once(returning(Row, 1), key="pay")
 
-    await app.deploy(work, strict=strict)
+    await app.deploy(work)
     assert "the return annotation of 'pay' cannot be used" in await app.error()
     assert world.ledger == []
 
@@ -160,24 +156,19 @@ def quote(order) -> int:
     return order["amount"]
 
 
-@both_rules
-async def test_a_frozendict_identifies_its_call(app, strict):
+async def test_a_frozendict_identifies_its_call(app):
     async def work(ctx, amounts):
         quotes = {one: await ctx.step(quote, frozendict(amount=one)) for one in amounts}
         await ctx.wait("go")
         return [quotes[10], quotes[999]]
 
-    await app.deploy(work, [10, 999], strict=strict)
-    await app.deploy(work, [999, 10], strict=strict)
+    await app.deploy(work, [10, 999])
+    await app.deploy(work, [999, 10])
     await app.signal()
-    if strict:
-        assert "step 'quote' with other data" in await app.parked()
-    else:
-        assert await app.result() == [10, 999]
+    assert "step 'quote' with other data" in await app.parked()
 
 
-@both_rules
-async def test_a_change_inside_a_frozendict_is_not_lost(app, strict):
+async def test_a_change_inside_a_frozendict_is_not_lost(app):
     async def work(ctx):
         await ctx.step(
             lambda one: one["items"].append("tea"), order := frozendict(items=[]), key="add"
@@ -185,11 +176,8 @@ async def test_a_change_inside_a_frozendict_is_not_lost(app, strict):
         await ctx.sleep(30_000)
         return order["items"]
 
-    await app.deploy(work, strict=strict)
-    if strict:
-        assert "changed its argument 'one'" in await app.error()
-    else:
-        assert await app.result() == ["tea"]
+    await app.deploy(work)
+    assert "changed its argument 'one'" in await app.error()
 
 
 async def test_callbacks_may_name_types_that_only_type_checkers_know(app):
@@ -207,7 +195,7 @@ async def test_callbacks_may_name_types_that_only_type_checkers_know(app):
 
 @pytest.mark.parametrize(("fixed", "batches"), [(False, [[1, 2]] * 3), (True, [[1, 2], [3]])])
 async def test_a_batching_loop_needs_iter_as_the_upgrade_page_says(cluster, fixed, batches):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def load(rows: Iterable[int]) -> list[list[int]]:

@@ -163,7 +163,7 @@ def test_a_library_is_checked_only_once_its_import_has_finished(monkeypatch):
 
 async def test_a_worker_warns_once_and_continues(monkeypatch):
     monkeypatch.setattr(asyncio.tasks, "_wait", renamed(asyncio.tasks._wait, "waiter"))
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def nap(ctx: Context) -> int:

@@ -31,7 +31,7 @@ async def record(what: str) -> str:
 
 
 def shop(release, *, quote="quote", **options):  # noqa: C901 - one application
-    agent = Agent(strict=True, **options)
+    agent = Agent(**options)
     note = FunctionType(record.__code__, globals() | {"RELEASE": release})
     task = agent.task(retry=Retry(1))
 
@@ -212,7 +212,7 @@ async def test_a_child_on_another_release_than_its_parent_moves_too(site):
 
 @pytest.mark.parametrize("pins", [True, False])
 async def test_a_child_in_another_application_gets_that_ones_release(site, pins):
-    front = Agent(queue="front", strict=True)
+    front = Agent(queue="front")
 
     @front.task(retry=Retry(1))
     async def checkout(ctx: Context) -> list[str]:

@@ -27,7 +27,7 @@ async def record(what: str) -> str:
 
 
 def shop(release, *, prompt="", is_broken=False, receive=None):
-    agent = Agent(strict=True)
+    agent = Agent()
     # A replay would compare the variables of a closure, so each release gets its own globals.
     note = FunctionType(record.__code__, globals() | {"RELEASE": release, "IS_BROKEN": is_broken})
 
@@ -140,7 +140,7 @@ async def test_a_node_that_was_ready_before_the_first_claim_follows_its_workflow
 
 
 async def test_another_application_gets_its_own_children_and_nodes(site):
-    billing, agent = Agent(queue="billing"), Agent(strict=True)
+    billing, agent = Agent(queue="billing"), Agent()
 
     @billing.task()
     async def bill() -> str:
@@ -310,7 +310,7 @@ async def test_a_pinned_run_is_not_told_to_roll_back_its_code(site, is_replaced)
 
 async def test_a_rejected_payload_pins_nothing(site):
     await site.deploy(shop("a"))
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def slow(count: int) -> str:

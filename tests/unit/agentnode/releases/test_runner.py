@@ -25,7 +25,7 @@ def note(text: str) -> str:
 
 def shop(prompt, *, name="reply", then=None, **options):
     """Return an agent whose run drafts, waits for "go", and sends."""
-    agent = Agent(strict=True, events_topic="events")
+    agent = Agent(events_topic="events")
 
     @agent.task(name=name, retention_ms=days(1), **options)
     async def reply(ctx: Context) -> str:
@@ -114,7 +114,7 @@ async def test_a_renamed_task_continues_but_a_submitter_cannot_name_a_release(si
 
 def family(unit, *, child="pay", pause_ms=0):
     """The parent passes an amount in `unit`, which both signatures accept."""
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(name=child)
     async def pay(ctx: Context, amount: int) -> str:
@@ -181,7 +181,7 @@ async def test_renamed_children_get_that_code_while_old_workers_are_draining(sit
 
 
 async def test_a_later_node_of_another_application_gets_its_own_code(site):
-    billing = Agent(strict=True)
+    billing = Agent()
 
     @billing.task(queue="billing")
     async def bill() -> str:
@@ -201,7 +201,7 @@ async def test_a_later_node_of_another_application_gets_its_own_code(site):
 
 async def test_a_workflow_keeps_the_release_of_a_node_that_is_renamed_before_it_starts(site):
     def flow(name):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         @agent.task()
         async def first() -> str:
@@ -233,7 +233,7 @@ async def test_a_workflow_keeps_the_release_of_a_node_that_is_renamed_before_it_
 
 async def test_an_endless_run_moves_to_the_new_code_at_its_restart(site):
     def counter(prompt):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         @agent.task()
         async def reply(ctx: Context, turns: int = 0) -> None:
@@ -253,7 +253,7 @@ async def test_an_endless_run_moves_to_the_new_code_at_its_restart(site):
 
 async def test_a_run_keeps_its_lock_on_the_way_to_its_release(site):
     def locking(prompt):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         @agent.task()
         async def reply(ctx: Context) -> str:
@@ -444,8 +444,8 @@ async def test_many_releases_take_turns_in_a_few_processes(site, count):
     assert max(peaks) == MAX_PROCESSES
 
 
-def locking(prompt, *, before="plan", strict=True):
-    agent = Agent(strict=strict)
+def locking(prompt, *, before="plan"):
+    agent = Agent()
 
     @agent.task(retention_ms=days(1))
     async def reply(ctx: Context) -> str:
@@ -469,14 +469,13 @@ async def locked_out(site):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block(site, strict):
-    await site.deploy(locking("brief", strict=strict))
+async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block(site):
+    await site.deploy(locking("brief"))
     task, run = await locked_out(site), Shell(site.client.endpoints).run
     await site.client.tasks.retry(task)
     assert "no longer holds lock" in await site.go(task)
 
-    await site.deploy(new := locking("warm", strict=strict))
+    await site.deploy(new := locking("warm"))
     report = await checked(site.client, new)
     assert (report.counts, report.is_safe) == ({"parked": 1}, False)
     report = await checked(site.client, new, keep=True)

@@ -19,7 +19,7 @@ APP = """
 import importlib
 from agentnode import Agent
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()
@@ -120,11 +120,10 @@ def test_the_size_limit_names_the_largest_files(release_in, tmp_path, monkeypatc
 
 
 def test_what_cannot_be_kept_is_refused_with_the_remedy(release_in, tmp_path, monkeypatch):
-    for agent, remedy in (Agent(), "strict=True"), (Agent(strict=True, version="2"), "remove"):
-        with pytest.raises(LoadError, match=remedy):
-            own_release(agent.registry, ["default"])
+    with pytest.raises(LoadError, match="remove"):
+        own_release(Agent(version="2").registry, ["default"])
     with pytest.raises(LoadError, match="top level of Python files"):
-        own_release(Agent(strict=True).registry, ["default"])
+        own_release(Agent().registry, ["default"])
     monkeypatch.setattr("agentnode.base.identity._taken", {})
     monkeypatch.setenv("COORD_RELEASE_KEY", " , ")
     own = release_in(tmp_path)

@@ -9,7 +9,6 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from agentnode import Agent, Context, InvalidMessageError, PermanentError, Registry, Retry
 from agentnode.offline.keeping import keep
-from agentnode.replay.default import marking
 from agentnode.replay.journal import outcomes
 from coord.client import TaskFailedError, TaskState
 from tests.support.cross_products import sampled
@@ -64,8 +63,8 @@ def total(state):
     return next(iter(dict(state).values()))
 
 
-def wallets(kind, *, threads=False, **options):
-    agent, first = Agent(**options), kind.model_construct(balance=0, credit=0)
+def wallets(kind, *, threads=False):
+    agent, first = Agent(), kind.model_construct(balance=0, credit=0)
 
     async def in_coroutine(ctx: Context, state: kind = first):
         message = await ctx.receive_message(returns=int)
@@ -115,7 +114,7 @@ async def bank(cluster):
 @pytest.mark.slow
 @sampled(
     pytest.mark.parametrize("fixed", [Old, Aliased]),
-    pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}]),
+    pytest.mark.parametrize("options", [{}, {"threads": True}]),
 )
 async def test_a_renamed_field_parks_the_agent_and_nothing_is_lost(bank, fixed, options):
     await bank.deploy(wallets(Renamed, **options))
@@ -148,7 +147,7 @@ async def test_a_migration_does_not_park(bank, kind, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}], ids=str)
+@pytest.mark.parametrize("options", [{}, {"threads": True}], ids=str)
 async def test_an_operator_drops_the_field(bank, options):
     await bank.deploy(wallets(Renamed, **options))
     await bank.send(1)
@@ -429,9 +428,9 @@ def child_in_thread(ctx, run, kind):
 
 
 class Outcomes(Deploys):
-    async def release(self, call, kind, pause="wait", **options):
+    async def release(self, call, kind, pause="wait"):
         """Deploy a handler that makes a call, swallows its errors, and waits."""
-        agent = Agent(**options)
+        agent = Agent()
         self.agent_child = agent.task(name="make")(maker(self, kind))
 
         async def in_coroutine(ctx: Context):
@@ -538,7 +537,6 @@ async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_work
     with pytest.MonkeyPatch.context() as patch:
         if is_older_worker:
             patch.setattr(outcomes, "without_dropped", lambda _, data: data)
-            patch.setattr(marking, "PROGRAM_STAMP", "_")
         await run.deploy(body)
     await run.signal()
     assert await run.result() == 0
@@ -562,14 +560,6 @@ async def test_rerun_repeats_a_step_whose_outcome_cannot_be_read(cluster):
     await run.resolve(rerun=True)
     await run.signal()
     assert (await run.result(), run.calls) == (5, ["make", "make"])
-
-
-async def test_a_run_that_may_not_be_parked_gets_the_error(cluster):
-    run = Outcomes(cluster)
-    await run.release(step, Old, on_change="rerun")
-    await run.release(step, Required, on_change="rerun")
-    await run.signal()
-    assert await run.result() == "caught"
 
 
 async def test_a_wrong_value_from_a_sender_is_an_error_in_every_replay(cluster):

@@ -9,7 +9,6 @@ import pytest
 from agentnode import Agent, Context, Retry, days
 from agentnode.offline import text
 from agentnode.offline.keeping import keep
-from agentnode.replay.default.changes import parking
 from coord.client import Client, InvalidArgumentError, PermissionDeniedError, TaskState
 from coord.client.tasks.resolving import Foreseen, keep_in_advance
 from coord.core.journal.queries import journal_of
@@ -221,25 +220,23 @@ async def test_a_run_that_keeping_would_not_help_is_excluded(cluster):
     report = await checked(cluster.client, release("long", refuse)[0], keep=True)
     assert "would fail with the recorded outcomes" in report.excluded[handle.task_id]
 
-    strict = Agent()
+    other = Agent()
 
-    @strict.task()
+    @other.task()
     async def reply(ctx: Context, customer: str) -> None: ...
 
-    report = await checked(cluster.client, strict, keep=True)
+    report = await checked(cluster.client, other, keep=True)
     assert f"1 task excluded; for example, {handle.task_id}" in text.keep_preview(report)
 
 
-async def test_a_change_that_the_first_decision_does_not_cover_gets_another(cluster, monkeypatch):
+async def test_a_change_that_the_first_decision_does_not_cover_gets_another(cluster):
     def app(prompt):
         async def pause(ctx):
-            await ctx.step(write, f"{prompt} again")
+            await ctx.step(write, f"{prompt} again", key="again")
             await ctx.wait("go")
 
         return release(prompt, pause)
 
-    note_of = parking.note_of
-    monkeypatch.setattr(parking, "note_of", lambda *args: {**note_of(*args), "later": []})
     old, task = app("brief")
     async with cluster.work(old):
         handle = await task.submit()

@@ -44,27 +44,26 @@ FORMS = {
 }
 
 
-async def warnings_of(app, form, message, strict):
+async def warnings_of(app, form, message):
     async def work(ctx):
         await FORMS[form](ctx, Assistant(), message)
         await ctx.sleep(30_000)
         return "done"
 
     with capture_logs() as logs:
-        await app.deploy(work, strict=strict)
+        await app.deploy(work)
     assert await app.result() == "done"
     return [one for one in logs if "adds messages to the Assistant" in str(one)]
 
 
-@pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize("form", FORMS)
-async def test_the_first_execution_warns(app, form, strict):
-    assert len(await warnings_of(app, form, HELLO, strict)) == 1
+async def test_the_first_execution_warns(app, form):
+    assert len(await warnings_of(app, form, HELLO)) == 1
 
 
 @pytest.mark.parametrize("item", ["a connection", {"role": "admin", "name": "ann"}])
 async def test_another_list_may_grow(app, item):
-    assert await warnings_of(app, "argument", item, strict=True) == []
+    assert await warnings_of(app, "argument", item) == []
 
 
 def test_messages_that_were_there_before_do_not_count():

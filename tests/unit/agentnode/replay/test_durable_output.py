@@ -347,7 +347,7 @@ async def test_a_reader_finds_a_chunk_that_a_dead_worker_stored_but_did_not_send
     @own.task(durable_output=True)
     async def ask(ctx: Context) -> None:
         await ctx.step(model, ctx, "sent", key="sent")
-        if ctx.attempt == 1:
+        if not is_stored.is_set():
             await asyncio.sleep(5)
             ctx._run.output._cut_in = -1  # from here on, this attempt sends no chunk
         await ctx.step(model, ctx, "unsent", key="unsent")

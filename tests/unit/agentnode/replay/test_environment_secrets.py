@@ -1,11 +1,13 @@
 """The SDK does not copy a secret from a worker's environment into a journal."""
 
+import json
 import os
 
 import pytest
 from pydantic import BaseModel, Field
 
 from agentnode import Agent, Context
+from agentnode.replay.journal.redaction import redacted, with_secrets
 from coord.client.serializer.environment import is_from_environment, secret_variables
 from tests.support.deploys import Deploys
 
@@ -20,68 +22,69 @@ class Account(BaseModel):
     header: str = Field(default_factory=lambda: f"Bearer {read_token()}")
 
 
-@pytest.fixture
-async def run(cluster, monkeypatch):
-    monkeypatch.setenv("SHOP_TOKEN", OLD)
-    return Deploys(cluster)
-
-
 async def stored(cluster, task):
     return b"".join(one.outcome for one in await cluster.client.journal.read(task.task_id))
 
 
 async def generated_field(ctx):
-    await ctx.step(bool, account := Account())
-    await ctx.wait("approved")
-    return account.header
+    await ctx.step(bool, Account())
 
 
 async def changed_dict(ctx):
     def log_in(headers):
         headers["Authorization"] = f"Bearer {read_token()}"
 
-    await ctx.step(log_in, headers := {})
-    await ctx.wait("approved")
-    return headers["Authorization"]
+    await ctx.step(log_in, {})
 
 
 async def added_model(ctx):
     accounts = []
-    await ctx.step(lambda: accounts.append(Account()))
-    await ctx.wait("approved")
-    return accounts[0].header
+    await ctx.step(lambda: accounts.append(Account()), key="add")
 
 
 @pytest.mark.parametrize("body", [generated_field, changed_dict, added_model])
-async def test_a_secret_is_not_recorded_and_can_be_rotated(cluster, run, monkeypatch, body):
+async def test_a_rejected_call_does_not_reveal_its_secret(cluster, monkeypatch, body):
+    monkeypatch.setenv("SHOP_TOKEN", OLD)
+    run = Deploys(cluster)
     await run.deploy(body)
-    assert b"0123456789" not in await stored(cluster, run.task)
+    error = (await run.task.info()).last_error
+    assert error.startswith("ReplayError")
+    assert b"0123456789" not in error.encode() + await stored(cluster, run.task)
+
+
+async def test_a_secret_in_a_payloads_default_is_not_recorded_and_can_be_rotated(
+    cluster, monkeypatch
+):
+    agent = Agent()
+
+    @agent.task()
+    async def work(ctx: Context, account: Account) -> str:
+        await ctx.wait("go")
+        return account.header
+
+    monkeypatch.setenv("SHOP_TOKEN", OLD)
+    cluster.work(agent)
+    task = work.handle((await cluster.client.tasks.submit("default", b"{}", type="work")).task_id)
+    await cluster.advance(5)
+    assert b"0123456789" not in await stored(cluster, task)
     monkeypatch.setenv("SHOP_TOKEN", NEW)
-    await run.signal()
-    assert await run.result() == f"Bearer {NEW}"
+    await task.signal("go")
+    assert await task.result() == f"Bearer {NEW}"
 
 
-async def test_a_secret_that_the_program_trims_is_not_recorded(cluster, run, monkeypatch):
-    async def body(ctx):
-        def log_in(headers):
-            headers["Authorization"] = f"Bearer {read_token().strip()}"
+@pytest.mark.parametrize("ending", ["", "\r"])
+def test_redacted_data_gets_the_present_value_of_its_variable(monkeypatch, ending):
+    def headers(token):
+        return {"Authorization": f"Bearer {token}", "model": json.dumps({"token": token})}
 
-        await ctx.step(log_in, headers := {})
-        await ctx.wait("approved")
-        return headers["Authorization"]
-
-    monkeypatch.setenv("SHOP_TOKEN", f"{OLD}\r")
-    await run.deploy(body)
-    assert b"0123456789" not in await stored(cluster, run.task)
-    await run.signal()
-    assert await run.result() == f"Bearer {OLD}"
-
-
-async def test_a_worker_without_the_variable_parks_the_run(run, monkeypatch):
-    await run.deploy(changed_dict)
+    monkeypatch.setenv("SHOP_TOKEN", OLD + ending)
+    parts = redacted(headers(OLD))
+    assert "0123456789" not in json.dumps(parts)
+    monkeypatch.setenv("SHOP_TOKEN", NEW + ending)
+    assert with_secrets(parts) == headers(NEW)
     monkeypatch.delenv("SHOP_TOKEN")
-    await run.signal()
-    assert "the environment variable SHOP_TOKEN is not set" in await run.parked()
+    with pytest.raises(LookupError, match="the environment variable SHOP_TOKEN is not set"):
+        with_secrets(parts)
 
 
 async def test_a_default_of_a_signal_is_not_recorded_whatever_its_variable(cluster, monkeypatch):
@@ -128,13 +131,12 @@ def test_which_variables_are_secrets(monkeypatch, name, value, is_secret):
     assert (name in secret_variables()) is is_secret
 
 
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("name", ["DEFAULT_MODEL", "REPORT_BUCKET", "S3_KEY_PREFIX", "DB_PW"])
-async def test_only_a_setting_keeps_its_value_during_a_run(cluster, monkeypatch, name, strict):
+async def test_only_a_setting_keeps_its_value_during_a_run(cluster, monkeypatch, name):
     class Job(BaseModel):
         value: str = Field(default_factory=lambda: os.environ[name])
 
-    agent = Agent(strict=strict)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> str:
@@ -151,19 +153,6 @@ async def test_only_a_setting_keeps_its_value_during_a_run(cluster, monkeypatch,
     monkeypatch.setenv(name, NEW)
     await task.signal("go")
     assert await task.result() == (NEW if name == "DB_PW" else OLD)
-
-
-async def test_a_changed_argument_keeps_the_setting_that_it_had(run, monkeypatch):
-    async def body(ctx):
-        await ctx.step(lambda saved: saved.append(os.environ["S3_KEY_PREFIX"]), saved := [])
-        await ctx.wait("approved")
-        return saved
-
-    monkeypatch.setenv("S3_KEY_PREFIX", OLD)
-    await run.deploy(body)
-    monkeypatch.setenv("S3_KEY_PREFIX", NEW)
-    await run.signal()
-    assert await run.result() == [OLD]
 
 
 @pytest.mark.parametrize(

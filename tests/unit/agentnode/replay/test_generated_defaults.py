@@ -179,12 +179,12 @@ async def test_a_fork_keeps_the_values_unless_it_has_another_payload(cluster, pa
 
 
 async def test_the_entry_does_not_make_a_patch_look_late(cluster):
-    agent, answers = Agent(), []
+    agent, answers, errors = Agent(), [], [ConnectionError()]
 
     @agent.task()
     async def work(ctx: Context, order: Order) -> None:
-        if ctx.attempt == 1:
-            raise ConnectionError
+        if errors:
+            raise errors.pop()
         answers.append(await ctx.patched("new"))
 
     await cluster.client.tasks.result(await submit(cluster, ORDER, agent))

@@ -36,7 +36,7 @@ async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes(
 
             await ctx.once(send, "effect", key="mail", repeatable=True)
             await ctx.step(send, "step", key="mail")
-            await asyncio.gather(*[ctx.step(lambda one=one: send(one)) for one in "ab"])
+            await asyncio.gather(*[ctx.step(send, one) for one in "ab"])
             await ctx.reply(message, "sent")
             ctx.restart()
 
@@ -64,8 +64,9 @@ async def test_an_operators_retry_on_new_code_keeps_the_key_and_a_fork_does_not(
         def charge(cents: int) -> str:
             return ctx.idempotency_key
 
-        await ctx.step(charge, 1)
-        return await ctx.step(charge, 5)
+        key = await ctx.step(charge, 5)
+        assert await ctx.step(charge, 1) != key
+        return key
 
     async with LocalCluster() as cluster:
         async with cluster.work(old):
@@ -87,7 +88,7 @@ async def test_clusters_and_direct_calls_share_no_key() -> None:
     async def read(ctx: Context) -> str:
         with pytest.raises(RuntimeError, match="inside the function that you pass"):
             _ = ctx.idempotency_key
-        return await ctx.step(lambda: ctx.idempotency_key)
+        return await ctx.step(lambda: ctx.idempotency_key, key="read")
 
     keys = {await read(), await read()}
     for day in (1, 2):
@@ -150,7 +151,7 @@ async def test_clusters_in_lockstep_differ_by_name(monkeypatch: pytest.MonkeyPat
 
     @agent.task()
     async def read(ctx: Context) -> str:
-        return await ctx.step(lambda: ctx.idempotency_key)
+        return await ctx.step(lambda: ctx.idempotency_key, key="read")
 
     for name in ("east", "east", "west"):
         monkeypatch.setattr(

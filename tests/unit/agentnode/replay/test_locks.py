@@ -1,4 +1,4 @@
-"""`ctx.lock` belongs to the run, under both sets of replay rules."""
+"""`ctx.lock` belongs to the run."""
 
 import asyncio
 import contextlib
@@ -72,12 +72,11 @@ def add_in_thread(ctx, ask=False):
 
 
 both_kinds = pytest.mark.parametrize("body", [add, add_in_thread])
-both_fleets = pytest.mark.parametrize("fleet", [True, False], indirect=True)
 
 
 class Fleet:
-    def __init__(self, cluster, strict):
-        self.cluster, self.strict, self.agent = cluster, strict, Agent(strict=strict)
+    def __init__(self, cluster):
+        self.cluster, self.agent = cluster, Agent()
         self.tasks, self.locks = cluster.client.tasks, cluster.client.locks
         self.workers = None
 
@@ -104,7 +103,7 @@ class Fleet:
 
     async def deploy(self, body):
         await self.workers.stop()
-        self.agent = Agent(strict=self.strict)
+        self.agent = Agent()
         self.task(body)
         self.workers = self.cluster.work(self.agent)
 
@@ -133,17 +132,17 @@ class Fleet:
         await self.locks.release_by_token(name, (await self.locks.get(name)).fencing_token)
 
 
-@pytest.fixture(params=[True, False], ids=["strict", "default"])
-async def fleet(request, cluster):
+@pytest.fixture
+async def fleet(cluster):
     world.__init__()
-    return Fleet(cluster, request.param)
+    return Fleet(cluster)
 
 
 # ---- it is held until the block ends
 
 
 @pytest.mark.slow
-@sampled(both_kinds, both_fleets)
+@both_kinds
 async def test_a_failed_attempt_keeps_the_lock_for_its_retry(fleet, body):
     world.outages["write"] = 1
     handles = await fleet.start(fleet.task(body), False, False)
@@ -151,7 +150,7 @@ async def test_a_failed_attempt_keeps_the_lock_for_its_retry(fleet, body):
     assert (world.value, world.log) == (2, ["read", "write"] * 2)
 
 
-@sampled(both_kinds, both_fleets)
+@both_kinds
 async def test_it_is_held_through_a_wait_a_crash_and_a_failover(fleet, body):
     first, second = await fleet.start(fleet.task(body), True, False, slots=1)
     fleet.workers.kill()
@@ -168,7 +167,7 @@ async def test_it_is_held_through_a_wait_a_crash_and_a_failover(fleet, body):
 async def test_a_crash_at_any_point_loses_no_update(sample):
     async def test(cluster):
         world.__init__()
-        fleet = Fleet(cluster, strict=True)
+        fleet = Fleet(cluster)
         task = fleet.task(add)
         cluster.work(fleet.agent)
         for handle in [await task.submit(), await task.submit()]:
@@ -207,7 +206,7 @@ async def test_readers_share_it_and_a_writer_waits_for_them(fleet):
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("branches", [3, 20]), both_fleets)
+@pytest.mark.parametrize("branches", [3, 20])
 async def test_the_branches_of_one_run_exclude_each_other(fleet, branches):
     async def body(ctx):
         await asyncio.gather(*[add(ctx) for _ in range(branches)])
@@ -244,7 +243,7 @@ async def test_threads_keep_their_blocks_if_a_replay_starts_them_in_another_orde
 
     world.__init__()
     world.outages["write"] = 1
-    fleet = Fleet(cluster, strict=False)
+    fleet = Fleet(cluster)
     await (await fleet.start(fleet.task(body))).result()
     assert world.value == 2
 
@@ -266,19 +265,6 @@ async def test_a_key_does_the_same_for_branches(fleet):
     )
 
 
-async def test_a_key_lets_a_loop_resume_at_its_checkpoint(cluster):
-    async def body(ctx):
-        for number in range(int(ctx.checkpoint or 0), 2):
-            async with ctx.lock("counter", key=str(number)):
-                await ctx.step(act, str(number))
-                await ctx.wait("go", key=f"go {number}")
-            ctx.save_checkpoint(b"%d" % (number + 1))
-
-    world.__init__()
-    fleet = Fleet(cluster, strict=False)
-    await fleet.go(handle := await fleet.start(fleet.task(body)))
-    await fleet.go(handle)
-    assert (await fleet.states(handle), world.log) == ("COMPLETED", ["0", "1"])
 
 
 # ---- releases
@@ -450,7 +436,7 @@ async def test_a_block_that_an_operator_has_skipped_is_released(cluster):
         await ctx.wait("go")
         await ctx.wait("go")
 
-    fleet = Fleet(cluster, strict=True)
+    fleet = Fleet(cluster)
     handle = await fleet.start(fleet.task(body))
     await fleet.deploy(edited)
     await fleet.go(handle)
@@ -521,12 +507,12 @@ async def test_each_claim_renews_the_token(fleet, shared):
         await fleet.cluster.client.kv.put("key", "frozen", fence=old)
 
 
-async def test_a_strict_handler_cannot_read_the_token_outside_a_step(cluster):
+async def test_a_handler_cannot_read_the_token_outside_a_step(cluster):
     async def body(ctx):
         async with ctx.lock("counter") as grant:
             await ctx.step(write, grant.fencing_token)
 
-    fleet = Fleet(cluster, strict=True)
+    fleet = Fleet(cluster)
     assert "Pass the grant to the step" in await fleet.why(await fleet.start(fleet.task(body)))
 
 
@@ -571,7 +557,7 @@ async def test_a_run_takes_its_lock_again_if_it_has_had_no_other_holder(fleet, l
 
 
 @pytest.mark.slow
-@sampled(losses, both_kinds, both_fleets)
+@losses, both_kinds
 async def test_after_another_holder_it_parks_until_the_block_is_run_again(fleet, lose, body):
     handle = await fleet.start(task := fleet.task(body), True)
     resume = await lose(fleet, handle)
@@ -694,10 +680,10 @@ async def test_a_block_that_was_added_does_not_replay_an_earlier_read(cluster, b
         await ctx.wait("go")
 
     world.__init__()
-    fleet = Fleet(cluster, strict=False)
+    fleet = Fleet(cluster)
     handle = await fleet.start(fleet.task(unlocked), True)
     await fleet.workers.stop()
-    fleet.agent, fleet.workers = Agent(on_change="rerun"), None
+    fleet.agent, fleet.workers = Agent(), None
     await fleet.start(fleet.task(body), False)
     await fleet.go(handle)
     assert "from before its block had lock 'counter'" in await fleet.why(handle)
@@ -818,7 +804,7 @@ async def test_a_block_inside_another_of_the_same_lock_is_a_deadlock(fleet, shar
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("children", [1, 20]), both_fleets)
+@pytest.mark.parametrize("children", [1, 20])
 async def test_a_child_that_waits_for_the_lock_of_its_parent_fails(fleet, children):
     child = fleet.task(add, name="child")
 

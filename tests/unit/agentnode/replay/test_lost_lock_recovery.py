@@ -24,8 +24,8 @@ class Site:
         self.cluster, self.tasks = cluster, cluster.client.tasks
         self.run, self.workers = Shell(cluster.client.endpoints).run, None
 
-    async def deploy(self, *, asks=True, strict=True, lock="repo"):
-        agent = Agent(strict=strict)
+    async def deploy(self, *, asks=True, lock="repo"):
+        agent = Agent()
 
         @agent.task(retry=Retry(1), retention_ms=hours(9))
         async def fix(ctx: Context) -> None:
@@ -68,18 +68,17 @@ async def site(cluster):
     return Site(cluster)
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_one_named_rerun_resolves_a_lost_lock_and_a_skipped_rejection(site, strict):
-    await site.deploy(strict=strict)
+async def test_one_named_rerun_resolves_a_lost_lock_and_a_skipped_rejection(site):
+    await site.deploy()
     task = await site.start()
     await site.do(f"reject {task} merge")
     await site.do(f"cancel {task}")
     await site.take_lock()
-    await site.deploy(asks=False, strict=strict)
+    await site.deploy(asks=False)
     await site.do(f"retry {task}")
     reason = await site.parked(task)
     assert f"{LOST_LOCK} 'repo'" in reason
-    assert not strict or "also skips step 'approve merge' of entry 4" in reason
+    assert "also skips step 'approve merge' of entry 4" in reason
 
     ledger.clear()
     with suppress(CommandError):

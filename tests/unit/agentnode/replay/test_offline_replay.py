@@ -109,8 +109,8 @@ def blocking_renamed(ctx: TaskContext, name: str) -> str:
         (extended, "continue", "completed", "Match"),
         (blocking, "continue", "completed", "Match"),
         (removed, "continue", "completed", "entry 1 is step 'write'"),
-        (prompt, "parked", "parked", "has other arguments than in entry 1"),
-        (blocking_prompt, "parked", "parked", "has other arguments than in entry 1"),
+        (prompt, "parked", "parked", "another value for its argument 'prompt'"),
+        (blocking_prompt, "parked", "parked", "another value for its argument 'prompt'"),
         (signature, "parked", "parked", "the payload is not valid"),
         (renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
         (blocking_renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
@@ -133,11 +133,9 @@ async def test_the_verdict_is_what_the_deploy_does(cluster, edit, verdict, real,
     assert ("parked" if found.parked else str(found.state)) == real
 
 
-async def test_an_operators_decision_and_the_rerun_policy_count(cluster):
+async def test_an_operators_decision_counts(cluster):
     _, task = await started(cluster, original)
-    new, rerunning = release(prompt)[0], release(prompt, on_change="rerun")[0]
-    assert await verdicts(cluster.client, rerunning) == {"continue": 1}
-    assert "other arguments" in await replayed(cluster.client, rerunning, task.task_id)
+    new = release(prompt)[0]
     async with cluster.work(new):
         await task.signal("sent", "yes")
         await cluster.advance(1)
@@ -192,7 +190,7 @@ async def test_a_reader_replays_a_run_at_every_stage():
 
 @pytest.mark.parametrize(
     ("prompts", "shown"),
-    [("ab", "Match"), ("ax", "other arguments"), ("a", "does not call"), ("abc", "without it")],
+    [("ab", "Match"), ("ax", "another value"), ("a", "does not call"), ("abc", "without it")],
 )
 async def test_a_finished_run_without_commitments_is_compared_strictly(cluster, prompts, shown):
     def drafting(prompts):
@@ -395,7 +393,7 @@ async def test_a_removed_call_with_a_key_differs_but_a_nested_one_does_not(clust
             if sends:
                 await getattr(ctx, call)(write, name, key="mail")
             await ctx.step(write, "log")
-            await ctx.step(lambda: enclose(ctx))
+            await ctx.step(lambda: enclose(ctx), key="enclose")
             await ctx.once(lambda: ctx.step(write, "deep", key="deep"), key="last")
 
         return handler
@@ -420,7 +418,7 @@ async def test_a_purged_run_replays_up_to_its_first_large_value(cluster):
     with pytest.raises(RecordingError, match="replays up to entry 2"):
         await replayed(cluster.client, agent, task.task_id)
     new = release(loading("kind"))[0]
-    assert "other arguments" in await replayed(cluster.client, new, task.task_id)
+    assert "another value" in await replayed(cluster.client, new, task.task_id)
     assert not ran
 
 
@@ -533,6 +531,6 @@ async def test_check_and_replay_before_and_after_a_run_has_finished():
             await cluster.advance(5)
         await cluster.advance(hours=2)
         assert "the recorded result" in await replayed(client, old, task.task_id)
-        assert "other arguments" in await replayed(client, new, task.task_id)
+        assert "another value" in await replayed(client, new, task.task_id)
         assert await verdicts(client, cart(str)) == {"continue": 1}
         assert await verdicts(client, cart(int)) == {"parked": 1}

@@ -79,7 +79,7 @@ async def test_a_plain_handler() -> None:
         ctx.once(ask, noise(1), key="mail")
         ctx.step(ask, noise(1) + "!")
         with contextlib.suppress(ZeroDivisionError):
-            ctx.step(lambda by: 1 / by, 0)
+            ctx.step(lambda by: 1 / by, 0, key="divide")
 
     found, entries = await run(handler)
     assert found == [{"prompt": noise(1)}, {"prompt": noise(1) + "!"}, {"by": 0}]
@@ -180,14 +180,15 @@ SHAPES = {
 async def test_interleaved_conversations_take_linear_space(shape: str, turns: int) -> None:
     said = [[noise((who, turn)) for turn in range(turns)] for who in range(3)]
     prompts = [SHAPES[shape](one[: turn + 1]) for turn in range(turns) for one in said]
+    errors = [OSError("try again")]
 
     async def handler(ctx: Context) -> None:
         for at, prompt in enumerate(prompts):
             await ctx.step(ask, prompt)
             if at == 2 * turns:
                 await ctx.sleep(3_600_000)
-            if at == 3 * turns - 5 and ctx.attempt == 1:
-                raise OSError("try again")
+            if at == 3 * turns - 5 and errors:
+                raise errors.pop()
 
     found, entries = await run(handler)
     assert [one["prompt"] for one in found] == prompts

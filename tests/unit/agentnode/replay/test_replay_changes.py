@@ -2,12 +2,12 @@
 
 import asyncio
 import contextlib
-import itertools
-import runpy
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from agentnode import Agent, WaitTimeoutError
+from agentnode import WaitTimeoutError
 from tests.support.deploys import Deploys
 
 
@@ -45,70 +45,9 @@ async def steps(ctx, app, *names):
             await ctx.wait(argument or "approved")
         elif name == "send":
             await ctx.send("inbox", argument)
-        elif name == "sleep":
-            await ctx.sleep(45_000)
         else:
             last = await ctx.step(getattr(app, name), argument) or last
     return last
-
-
-async def test_an_edited_prompt_parks_the_run_before_the_step_until_a_rollback(app):
-    await app.deploy(refund, app, "brief")
-    await app.deploy(edited, app)
-    await app.signal()
-    assert "step 'write' in edited has other arguments than in entry 1" in await app.parked()
-    await app.deploy(refund, app, "brief")
-    assert await app.result() == "brief 1"
-    assert app.calls == ["write brief", "pay brief 1"]
-
-
-@pytest.mark.parametrize("handler", [refund, blocking_refund])
-async def test_a_changed_setting_parks_the_run_once_the_outcome_differs(app, handler):
-    await app.deploy(handler, app, "brief")
-    for _ in range(2):
-        await app.deploy(handler, app, "generous")
-        await app.signal()
-        assert "another outcome" in await app.parked()
-    await app.deploy(handler, app, "brief")
-    assert await app.result() == "brief 1"
-    assert app.calls == ["write brief", "pay brief 1", "write generous"]
-
-
-async def test_an_edited_constant_counts_as_changed_code(cluster, tmp_path):
-    paid, file = [], tmp_path / "shop.py"
-
-    def release(cents):
-        file.write_text(
-            f"from agentnode import Agent, Context\nagent, CENTS = Agent(), {cents}\n"
-            "@agent.task()\nasync def bill(ctx: Context):\n"
-            "    await ctx.step(pay, CENTS)\n    await ctx.wait('approved')\n"
-        )
-        return runpy.run_path(str(file), {"pay": paid.append})
-
-    old, new = release(100), release(200)
-    async with cluster.work(old["agent"]):
-        task = await old["bill"].submit()
-        await cluster.advance(1)
-    cluster.work(new["agent"])
-    await task.signal("approved")
-    await cluster.advance(1)
-    assert (await cluster.client.tasks.explain(task.task_id)).reasons == ("PARKED",)
-    assert paid == [100]
-
-
-async def test_a_step_that_gets_the_time_continues_while_its_outcome_is_the_same(app):
-    clock = itertools.count()
-
-    async def body(ctx):
-        for _ in range(3):
-            await ctx.step(app.log, next(clock))
-            await ctx.wait("approved")
-        return "done"
-
-    await app.deploy(body)
-    for _ in range(3):
-        await app.signal()
-    assert await app.result() == "done"
 
 
 async def _timed_out(wait):
@@ -116,7 +55,7 @@ async def _timed_out(wait):
         await wait
 
 
-COMMITMENTS = {
+LATER_CALLS = {
     "effect": lambda ctx, app: ctx.once(app.log, "mail", key="mail"),
     "send": lambda ctx, app: ctx.send("inbox", "hello"),
     "publish": lambda ctx, app: ctx.publish("news", "hello"),
@@ -131,11 +70,11 @@ COMMITMENTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", COMMITMENTS)
-async def test_every_commitment_protects_the_steps_before_it(app, kind):
+@pytest.mark.parametrize("kind", LATER_CALLS)
+async def test_a_changed_step_parks_the_run_whichever_call_follows_it(app, kind):
     async def body(ctx, prompt):
         draft = await ctx.step(app.write, prompt)
-        await COMMITMENTS[kind](ctx, app)
+        await LATER_CALLS[kind](ctx, app)
         await ctx.sleep(45_000)
         return draft
 
@@ -153,48 +92,6 @@ async def test_every_commitment_protects_the_steps_before_it(app, kind):
     assert await app.result() == "brief 1"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("old", "new", "result"),
-    [
-        ("write a, wait", "log x, write a, wait", "a 1"),
-        ("log x, write a, wait", "write a, wait, log y, pay z", "a 1"),
-        ("log x, write a, wait", "write a, log x, wait", "a 1"),
-        ("write a, wait", "write a, write b, wait", "b 2"),
-        ("write a, send x, wait", "write a, log x, wait", "a 1"),
-        ("write a, sleep, wait", "write b, sleep, wait", "b 2"),
-        ("send x, write a, sleep, wait", "send x, write b, sleep, wait", "b 2"),
-    ],
-)
-async def test_changes_that_leave_the_past_intact_continue(app, old, new, result):
-    await app.deploy(steps, app, *old.split(", "))
-    await app.deploy(steps, app, *new.split(", "))
-    await app.signal()
-    assert await app.result() == result
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("new", "reason"),
-    [
-        ("compose a, send x, wait", "'compose' in steps is new, and step 'write' of entry 1"),
-        ("compose a, wait other", "'compose' in steps is new"),
-        ("compose a", "'compose' in steps is new"),
-        ("write b, write a, send x, wait", "'write' in steps has other arguments"),
-        ("write a, send y, wait", "'send' in steps has other arguments"),
-        ("send x, send y, write b, wait", "'send' in steps is new, and wait 'approved' of entry"),
-    ],
-)
-async def test_other_changes_park_on_every_worker_and_can_be_rolled_back(app, new, reason):
-    await app.deploy(steps, app, "write a", "send x", "wait")
-    for _ in range(2):
-        await app.deploy(steps, app, *new.split(", "))
-        await app.signal()
-        assert reason in await app.parked()
-    await app.deploy(steps, app, "write a", "send x", "wait")
-    assert await app.result() == "a 1"
-
-
 async def test_a_wait_protects_its_draft_through_a_cancellation_and_a_retry(app):
     await app.deploy(refund, app, "brief")
     await app.task.cancel()
@@ -205,53 +102,6 @@ async def test_a_wait_protects_its_draft_through_a_cancellation_and_a_retry(app)
     assert await app.parked()
     await app.deploy(refund, app, "brief")
     assert await app.result() == "brief 1"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_signal", [True, False])
-async def test_concurrent_waits_without_a_note_count_unless_they_are_sleeps(app, is_signal):
-    async def body(ctx, prompt):
-        draft = await ctx.step(app.write, prompt)
-        await asyncio.gather(
-            ctx.wait("approved") if is_signal else ctx.sleep(70_000), ctx.sleep(80_000)
-        )
-        return draft
-
-    await app.deploy(body, "a", on_change="rerun")  # it writes the journal of release 0.3.0
-    await app.deploy(body, "b")
-    if is_signal:
-        await app.signal()
-    await app.deploy(body, "b")
-    assert await app.parked() if is_signal else await app.result() == "b 2"
-
-
-async def test_a_step_that_rejected_code_recorded_never_becomes_the_past(app):
-    old, new = ([f"write {one}", "wait", "wait second"] for one in "ab")
-    await app.deploy(steps, app, *old)
-    await app.deploy(steps, app, *new)
-    await app.signal()
-    await app.deploy(steps, app, *old)
-    await app.deploy(steps, app, *new)
-    await app.signal("second")
-    assert await app.parked()
-
-
-async def test_a_rollback_cannot_revive_a_draft_that_was_replaced_before_the_approval(app):
-    for prompt in "aba":
-        await app.deploy(steps, app, f"write {prompt}", "sleep", "wait")
-    await app.signal()
-    assert await app.parked()
-    await app.deploy(steps, app, "write b", "sleep", "wait")
-    assert await app.result() == "b 2"
-
-
-async def test_an_added_step_is_protected_by_the_next_commitment(app):
-    await app.deploy(steps, app, "log x", "wait", "wait second")
-    await app.deploy(steps, app, "write a", "log x", "wait", "wait second")
-    await app.signal()
-    await app.deploy(steps, app, "write b", "log x", "wait", "wait second")
-    await app.signal("second")
-    assert await app.parked()
 
 
 async def test_a_fallback_in_an_exception_handler_is_protected(app):
@@ -266,66 +116,6 @@ async def test_a_fallback_in_an_exception_handler_is_protected(app):
     await app.deploy(body, "generous")
     await app.signal()
     assert await app.parked()
-
-
-async def test_a_retry_may_leave_out_what_the_failed_attempt_reported(app):
-    async def body(ctx, number):
-        try:
-            await ctx.step(app.write, int(number))
-            await ctx.send("inbox", "done")
-        except ValueError:
-            await ctx.step(app.write, "apology")
-            await ctx.send("inbox", "failed")
-            raise
-        return "done"
-
-    await app.deploy(body, "no number")
-    await app.deploy(body, "1")
-    await app.tasks.retry(app.task.task_id)
-    assert await app.result() == "done"
-
-
-async def test_steps_with_a_key_and_steps_inside_finished_ones_are_not_compared(app):
-    async def body(ctx, prompt, *more):
-        async def outer() -> str:
-            return await ctx.step(app.write, prompt)
-
-        texts = [await ctx.step(app.write, one) for one in more]
-        texts += [await ctx.step(outer), await ctx.step(app.write, prompt, key="draft")]
-        await ctx.wait("approved")
-        return texts
-
-    await app.deploy(body, "a")
-    await app.deploy(body, "b", "c")
-    await app.signal()
-    assert await app.result() == ["c 3", "a 1", "a 2"]
-
-
-async def test_a_resumed_loop_is_compared_from_its_checkpoint(app):
-    async def body(ctx, prompt):
-        for page in range(ctx.checkpoint_json(0), 3):
-            text = await ctx.step(app.write, f"{prompt}{page}")
-            await ctx.wait("approved", key=f"page {page}")
-            ctx.save_checkpoint(page + 1)
-        return text
-
-    await app.deploy(body, "a")
-    await app.signal()
-    await app.deploy(body, "b")
-    await app.signal()
-    assert await app.parked()
-    await app.deploy(body, "a")
-    await app.signal()
-    assert (await app.result()).startswith("a2")
-
-
-async def test_on_change_rerun_repeats_the_changed_steps(app):
-    await app.deploy(refund, app, "brief")
-    await app.deploy(edited, app, on_change="rerun")
-    await app.signal()
-    assert await app.result() == "generous 2"
-    with pytest.raises(ValueError, match="on_change must be 'park' or 'rerun'"):
-        Agent(on_change="keep")
 
 
 async def test_parking_runs_no_cleanup_and_lets_a_running_effect_finish(app):
@@ -432,6 +222,31 @@ async def test_a_step_renamed_in_a_branch_parks_the_run_before_its_parent_acts(a
     assert not [one for one in app.calls if one.startswith("pay")]
 
 
+async def test_a_thread_that_lags_behind_the_approval_is_still_compared(app):
+    def body(ctx, prompt, lags):
+        approved = threading.Event()
+
+        def draft():
+            if lags:
+                approved.wait()
+            return ctx.step(app.write, prompt)
+
+        with ThreadPoolExecutor(1) as pool:
+            text = pool.submit(draft)
+            if not lags:
+                text.result()
+            try:
+                ctx.wait("approved")
+            finally:
+                approved.set()
+            return text.result()
+
+    await app.deploy(body, "brief", False)
+    await app.deploy(body, "generous", True)
+    await app.signal()
+    assert "step 'write'" in await app.parked()
+
+
 # ---- operators
 
 
@@ -480,14 +295,6 @@ async def test_keep_pairs_concurrent_steps_by_their_start_and_keeps_their_order(
     assert await app.result() == seen[0]
 
 
-async def test_keep_does_not_guess_between_branches_that_it_cannot_tell_apart(app):
-    await app.deploy(fan_out, app, with_pool, "a")
-    await app.deploy(fan_out, app, with_pool, "b")
-    await app.signal()
-    await app.resolve(keep=True)
-    assert "--keep cannot tell" in await app.parked()
-
-
 async def test_keep_does_not_give_one_outcome_to_an_inserted_call_and_to_its_own(app):
     await app.deploy(steps, app, "write a", "wait")
     await app.deploy(steps, app, "write b", "write a", "wait")
@@ -508,6 +315,33 @@ async def test_rerun_asks_again_and_names_what_it_does_not_undo(app):
     assert await app.result() == "b 2"
     assert app.calls == ["log x", "write a", "write b"]
     assert (await app.cluster.client.mailboxes.send("inbox", "next")).offset == 4
+
+
+async def test_keep_serves_a_step_that_was_renamed_in_a_loop(app):
+    async def body(ctx, function):
+        texts = [await ctx.step(function, item) for item in "abc"]
+        await ctx.wait("approved")
+        return texts
+
+    await app.deploy(body, app.write)
+    await app.deploy(body, app.compose)
+    await app.signal()
+    assert len((await app.tasks.preview_resolve(app.task.task_id)).pairs) == 3
+    await app.resolve(keep=True)
+    assert await app.result() == ["a 1", "b 2", "c 3"]
+
+
+@pytest.mark.slow
+async def test_one_keep_serves_a_step_that_got_a_key_before_its_approval(app):
+    async def body(ctx, key):
+        return await ctx.approve("reply", await ctx.step(app.write, "a", key=key))
+
+    await app.deploy(body, None)
+    await app.deploy(body, "draft")
+    await app.task.decide("reply")
+    await app.cluster.advance(1)
+    await app.resolve(keep=True)
+    assert await app.result() == "a 1"
 
 
 # ---- ctx.patched

@@ -190,7 +190,7 @@ async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(clus
         except OSError as error:
             raise RuntimeError from error
         finally:  # agentnode: ignore
-            await ctx.step(lambda: cleaned.append(1))
+            await ctx.step(lambda: cleaned.append(1), key="clean")
 
     assert await result(cluster, body, attempts=2) == ["fallback", "works now"]
     assert cleaned == [1]
@@ -234,9 +234,9 @@ async def test_a_retry_need_not_take_the_path_of_an_exception_handler(cluster):
     async def body(ctx):
         try:
             flaky()
-            return await ctx.step(lambda: "succeeded")
+            return await ctx.step(str, "succeeded")
         except OSError:
-            await ctx.step(lambda: "failed")
+            await ctx.step(str, "failed")
             raise
 
     assert await result(cluster, body, attempts=2) == "succeeded"

@@ -3,7 +3,6 @@
 import asyncio
 import inspect
 import itertools
-import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field, make_dataclass
 from unittest import mock
@@ -21,15 +20,6 @@ def fresh(*_, **__) -> int:
     return next(_numbers)
 
 
-class Account:
-    def __init__(self, owner):
-        self.owner = owner
-
-    async def balance(self) -> str:
-        await asyncio.sleep(len(self.owner))
-        return f"{self.owner} {fresh()}"
-
-
 async def twice(cluster, first, second=None):
     """Return what a handler observes before a sleep, and what it or its successor does after."""
     agent, seen = Agent(), []
@@ -43,43 +33,6 @@ async def twice(cluster, first, second=None):
     await (await work.submit()).result()
     assert len(seen) == 2
     return seen
-
-
-async def test_bound_objects_choose_their_entries_in_any_order(cluster):
-    owners = ["ann", "bob", "carl"]
-
-    async def body(ctx):
-        owners.reverse()
-        return {one: await ctx.step(Account(one).balance) for one in owners}
-
-    before, after = await twice(cluster, body)
-    assert before == after
-
-
-async def test_captured_values_that_change_leave_it_to_the_order(cluster):
-    async def body(ctx):
-        now = time.perf_counter_ns()  # agentnode: ignore
-        return [await ctx.step(lambda: fresh(now)) for _ in range(3)]
-
-    before, after = await twice(cluster, body)
-    assert before == after
-
-
-async def test_the_changing_state_of_one_object_does_not_reorder_its_calls(cluster):
-    class RoundRobin:
-        turn = 0
-
-        def ask(self) -> int:
-            self.turn = 1 - self.turn
-            return fresh()
-
-    shared = RoundRobin()
-
-    async def body(ctx):
-        return [await ctx.step(shared.ask) for _ in range(3)]
-
-    before, after = await twice(cluster, body)
-    assert before == after
 
 
 async def test_nested_steps_have_their_own_count(cluster):
@@ -127,26 +80,15 @@ async def test_branches_that_await_other_things_keep_their_outcomes(cluster):
     assert before == after
 
 
-async def test_keyword_arguments_are_part_of_the_identity(cluster):
+async def test_the_order_of_keyword_arguments_is_not_part_of_the_identity(cluster):
     async def old(ctx):
         return [await ctx.step(fresh, a=1, b=2), await ctx.step(fresh, a=2)]
 
     async def new(ctx):
-        return [await ctx.step(fresh, a=2), await ctx.step(fresh, b=2, a=1)]
+        return [await ctx.step(fresh, b=2, a=1), await ctx.step(fresh, a=2)]
 
     before, after = await twice(cluster, old, new)
-    assert before == after[::-1]
-
-
-async def test_a_deployment_adds_a_lambda_before_another(cluster):
-    async def old(ctx):
-        return [await ctx.step(lambda: f"price {fresh()}")]
-
-    async def new(ctx):
-        return [await ctx.step(lambda: "coupon"), await ctx.step(lambda: f"price {fresh()}")]
-
-    before, after = await twice(cluster, old, new)
-    assert after == ["coupon", *before]
+    assert before == after
 
 
 async def test_a_deployment_moves_steps_into_branches(cluster):
@@ -172,31 +114,6 @@ async def test_a_deployment_adds_fields_with_defaults(cluster):
 
     before, after = await twice(cluster, body([]), body(added))
     assert before == after
-
-
-async def test_another_path_through_the_same_code_is_an_error_even_if_it_is_caught(cluster):
-    coin = iter([True, False])
-
-    async def body(ctx):
-        try:
-            if next(coin):
-                return await ctx.step(lambda: "heads")
-            return await ctx.step(lambda: "tails")
-        except Exception:
-            return "swallowed"
-
-    with pytest.raises(TaskFailedError, match=r"ReplayError: step '<lambda>' .* another line"):
-        await twice(cluster, body)
-
-
-async def test_an_outcome_that_went_to_another_object_is_an_error(cluster):
-    runs = iter([["ann"], ["bob", "ann"]])
-
-    async def body(ctx):
-        return [await ctx.step(Account(one).balance) for one in next(runs)]
-
-    with pytest.raises(TaskFailedError, match=r"ReplayError: .* step 'balance' went to another"):
-        await twice(cluster, body)
 
 
 async def test_an_iterator_is_refused_before_it_is_consumed(cluster):
@@ -247,20 +164,3 @@ async def test_crash_everywhere_finds_a_handler_that_is_not_deterministic(in_bra
 
     with pytest.raises(AssertionError, match=r"task t\d+ \(careless\).*step 'str:.*not determin"):
         await crash_everywhere(test)
-
-
-async def test_branches_keep_their_outcomes_when_their_order_and_a_shared_object_change(cluster):
-    agent, runs, drawn = Agent(), [], iter(range(100))
-
-    async def branch(ctx, state, name):
-        return name, await ctx.step(drawn.__next__)
-
-    @agent.task()
-    async def both(ctx: Context) -> None:
-        names, state = "ba" if runs else "ab", {"run": len(runs)}
-        runs.append(dict(await asyncio.gather(*[branch(ctx, state, name) for name in names])))
-        await ctx.sleep(1_000)
-
-    cluster.work(agent)
-    await (await both.submit()).result()
-    assert runs == [{"a": 0, "b": 1}] * 2

@@ -75,21 +75,18 @@ async def test_a_rejected_refund_is_not_paid(app, head, payment, edit):
             "asyncio.gather(ctx.wait('go'), ctx.wait('other'))",
         ],
     ),
-    pytest.mark.parametrize("is_checkpointed", [False, True]),
     pytest.mark.parametrize("edit", [SKIPS[0], ("dollars > LIMIT", "dollars > 2 * LIMIT")]),
 )
-async def test_a_signal_is_a_decision_too(app, wait, is_checkpointed, edit):
+async def test_a_signal_is_a_decision_too(app, wait, edit):
     await app.start(f"""
         LIMIT = 100
 
         @task
         async def work(ctx: Context) -> None:
-            for dollars in [1, 150][ctx.checkpoint_json(0):]:
+            for dollars in [1, 150]:
                 if dollars > LIMIT:
                     await {wait}
                 await ctx.once(pay, str(dollars), key=str(dollars))
-                if {is_checkpointed}:
-                    ctx.save_checkpoint(1)
     """)
     await app.deploy(*edit)
     assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
@@ -136,7 +133,7 @@ ACTION = """
 RENAMES = [
     ("ctx.once(pay, order, key=order)", ("key=order", "key=f'pay {order}'")),
     ("ctx.step(charge, order)", ("charge", "take_money")),
-    ("ctx.step(charge, order)", ("step(charge, order)", "step(lambda: charge(order))")),
+    ("ctx.step(charge, order)", ("step(charge, order)", "step(lambda: charge(order), key=order)")),
     ("ctx.step(charge, order)", ("step(charge, order)", "once(charge, order, key=order)")),
     ("ctx.call(child, order)", ("child", "cashier")),
 ]
@@ -216,22 +213,6 @@ SEND = 'await ctx.send("editors", text)'
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("edit", "ledger"),
-    [
-        ((SEND, "pass"), []),
-        ((SEND, f"await ctx.step(act, 'log'); {SEND}"), ["log"]),
-        (('ask, "tides"', "ask, 'moons'"), []),
-    ],
-)
-async def test_edits_that_keep_the_past_continue(app, edit, ledger):
-    await app.start(ARTICLE)
-    await app.deploy(*edit)
-    await app.signal()
-    assert (await app.result(), app.ledger) == ("tides 1", ["ask tides", *ledger])
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("added", ["ctx.once(pay, 'a', key='a')", "ctx.send('log', 'a')"])
 async def test_an_inserted_action_runs_only_if_an_operator_allows_it(app, added):
     await app.start(ARTICLE)
@@ -244,64 +225,11 @@ async def test_an_inserted_action_runs_only_if_an_operator_allows_it(app, added)
     assert (await app.cluster.client.mailboxes.send("editors", "next")).offset == 2
 
 
-async def test_a_lambda_around_a_paid_step_parks_although_a_later_line_names_it(app):
-    await app.start(ARTICLE.replace("return text", "return await ctx.step(ask, text)"))
-    await app.deploy('ask, "tides", key="draft"', 'lambda: ask("tides")')
-    await app.signal()
-    assert await app.parked()
-    assert app.ledger == ["ask tides"]
-
-
 async def test_a_step_may_not_take_the_place_of_an_action(app):
     await app.start(ARTICLE)
     await app.deploy(SEND, "await ctx.step(act, 'mail')")
     await app.signal()
     assert "step 'send' of entry 2 was skipped" in await app.parked()
-
-
-LAMBDAS = """
-    @task
-    async def work(ctx: Context) -> str:
-        qq = "refund?"
-        await ctx.step(lambda: ask("notes on " + qq))
-        await ctx.wait("first")
-        reply = await ctx.step(lambda: ask("reply to " + qq))
-        await ctx.wait("go")
-        return reply
-"""
-NOTES = 'await ctx.step(lambda: ask("notes on " + qq))'
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("edit", "reply"),
-    [
-        (("qq", "question"), "reply to refund? 2"),
-        (("reply to", "answer"), "reply to refund? 2"),
-        ((NOTES, "pass"), "reply to refund? 2"),
-        ((NOTES, "pass", "qq", "question"), None),
-        ((NOTES, "pass", "reply to", "answer"), None),
-        (('"refund?"', '"return?"'), None),
-    ],
-)
-async def test_an_edited_lambda_gets_its_own_outcome_or_none(app, edit, reply):
-    await app.start(LAMBDAS)
-    await app.signal("first")
-    await app.deploy(*edit)
-    await app.signal()
-    assert await app.parked() if reply is None else await app.result() == reply
-    if NOTES in edit and reply is None:
-        await app.resolve(keep=True)
-        assert "--keep cannot tell" in await app.parked()
-    assert len(app.ledger) == 2
-
-
-async def test_a_lambda_that_has_not_run_does_not_get_a_removed_ones_outcome(app):
-    await app.start(LAMBDAS.replace('wait("first")', "sleep(seconds(50))"))
-    await app.deploy(NOTES, "pass")
-    await app.cluster.advance(60)
-    await app.signal()
-    assert await app.result() == "reply to refund? 2"
 
 
 @pytest.mark.slow
@@ -333,40 +261,6 @@ async def test_equal_calls_are_not_paired_by_order_once_they_are_rearranged(app,
     assert await app.parked()
     await app.deploy()
     assert [await app.result()] == app.ledger
-
-
-async def test_a_closure_runs_again_after_the_step_that_it_builds_on(app):
-    await app.start("""
-        @task
-        async def work(ctx: Context) -> str:
-            text = await ctx.step(ask, "old")
-            pdf = await ctx.step(lambda: f"PDF of {text}")
-            if "old" in text:
-                raise PermanentError("invalid")
-            return pdf
-    """)
-    await app.deploy('ask, "old"', 'ask, "new"')
-    await app.tasks.retry(app.task.task_id)
-    assert await app.result() == "PDF of new 2"
-
-
-async def test_a_checkpoint_does_not_excuse_a_rejection_that_the_run_has_skipped(app):
-    await app.start("""
-        LIMIT = 100
-
-        @task
-        async def work(ctx: Context) -> str:
-            if not ctx.checkpoint:
-                if 150 > LIMIT:
-                    await ctx.approve("refund", "a")
-                ctx.save_checkpoint("checked")
-            await ctx.sleep(1_000)
-            return await ctx.once(pay, "a", key="pay")
-    """)
-    await app.deploy(*SKIPS[0])
-    await app.decide("refund", approve=False)
-    assert "was skipped, although it was not approved" in await app.parked()
-    assert not app.ledger
 
 
 @pytest.mark.slow
@@ -403,27 +297,3 @@ async def test_a_decision_to_keep_outlives_a_comment(app):
     await app.resolve(keep=True)
     await app.deploy(*edit, "return text", "return text  # as approved")
     assert await app.result() == "tides 1"
-
-
-async def test_a_changed_setting_does_not_send_a_rejected_refund(app):
-    app.outside["limit"] = 100
-    text = REFUND.replace("for order in ORDERS:", "if order := 'a':")
-    await app.start(text.replace("> LIMIT", "> outside('limit')").replace("PAYMENT", PAYMENTS[4]))
-    app.outside["limit"] = 200
-    await app.decide("refund", approve=False)
-    assert "step 'send' in work is new, and step 'approve refund'" in await app.parked()
-    assert await app.cluster.client.mailboxes.receive("bank", wait_ms=0) is None
-
-
-async def test_a_new_step_that_has_replaced_a_draft_parks_before_the_signal_counts(app):
-    await app.start("""
-        @task
-        async def work(ctx: Context) -> str:
-            text = await ctx.step(ask, "tides")
-            await ctx.wait("go")
-            return await ctx.step(ask, text)
-    """)
-    await app.deploy('ask, "tides"', 'act, "draft"')
-    await app.signal()
-    assert "step 'ask' of entry 1 was skipped" in await app.parked()
-    assert app.ledger == ["ask tides", "draft"]

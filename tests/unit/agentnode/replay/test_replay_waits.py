@@ -72,7 +72,7 @@ async def test_a_parent_does_not_restart_for_each_of_many_children(cluster):
 
     @agent.task()
     async def parent(ctx: Context) -> int:
-        runs.append(ctx.attempt)
+        runs.append(None)
         return sum(await asyncio.gather(*(ctx.call(child, number) for number in range(40))))
 
     cluster.work(agent)
@@ -182,8 +182,8 @@ async def test_durable_calls_do_not_run_while_the_handler_is_unwound(cluster):
 
 
 async def test_a_wait_inside_a_step_is_refused(cluster):
-    handle = await started(cluster, lambda ctx: ctx.step(lambda: ctx.wait("go")))
-    with pytest.raises(TaskFailedError, match="step '<lambda>' is still running"):
+    handle = await started(cluster, lambda ctx: ctx.step(lambda: ctx.wait("go"), key="ask"))
+    with pytest.raises(TaskFailedError, match="step 'ask' is still running"):
         await handle.result()
 
 
@@ -207,7 +207,7 @@ async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
     @agent.task(retry=Retry(1))
     def work(ctx: TaskContext) -> list[str]:
         with ThreadPoolExecutor(2) as pool:
-            step = pool.submit(ctx.step, lambda: ran.append(1) or "asked")
+            step = pool.submit(ctx.step, lambda: ran.append(1) or "asked", key="ask")
             return [ctx.wait("answer"), step.result()]
 
     cluster.work(agent)

@@ -39,8 +39,8 @@ def write_unfenced(n: int, grant) -> None:
     counter["n"] = n
 
 
-def app(*, strict=True):
-    agent = Agent(strict=strict)
+def app():
+    agent = Agent()
     task = agent.task(retry=Retry(1), retention_ms=hours(9))
 
     @task
@@ -117,9 +117,8 @@ async def test_explain_with_sessions_shares_and_many_locks(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
-async def test_the_commands_follow_a_run_that_loses_its_lock(cluster, strict):
-    agent, hold, _ = app(strict=strict)
+async def test_the_commands_follow_a_run_that_loses_its_lock(cluster):
+    agent, hold, _ = app()
     cluster.work(agent)
     client, run = cluster.client, Shell(cluster.client.endpoints).run
     holder, waiter = await start(cluster, hold, ["a"]), await start(cluster, hold, ["a"])
@@ -189,7 +188,7 @@ async def test_a_waiter_names_its_lock_and_what_blocks_the_holder(cluster):
 
 
 async def test_lock_explain_reports_the_outage_that_the_holder_waits_out(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     def ask() -> None:
         postpone(current_context(), "the model is unavailable", after_ms=100_000)
@@ -228,7 +227,7 @@ async def test_the_advice_names_a_rerun_once_the_lock_has_had_another_holder(clu
 async def test_the_advice_recovers_a_run_from_a_step_in_a_block_that_it_has_left(
     cluster, is_inside
 ):
-    agent = Agent(strict=True)
+    agent = Agent()
     counter["n"] = 0
 
     @agent.task(retry=Retry(1))
@@ -260,7 +259,7 @@ async def test_retry_warns_once_the_lock_has_had_another_holder(cluster, capsys,
 
 
 async def test_the_summary_of_a_deadlock_ends_with_the_cycle(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def cross(ctx: Context, first: str, second: str) -> None:
@@ -280,7 +279,7 @@ async def test_the_summary_of_a_deadlock_ends_with_the_cycle(cluster):
 
 @pytest.mark.parametrize("annotation", [TaskLockGrant, object])
 async def test_a_child_cannot_be_given_the_grant(cluster, annotation):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def child(ctx: Context, grant: annotation) -> None:
@@ -343,7 +342,7 @@ async def test_the_dashboard_leads_from_a_waiter_to_the_approval_of_the_holder()
 
 
 def counting(write, *, is_plain=False):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def add(ctx: Context) -> None:
         async with ctx.lock("counter") as grant:

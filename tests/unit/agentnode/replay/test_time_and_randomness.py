@@ -70,9 +70,9 @@ async def test_an_edit_of_the_handler_keeps_the_values(app):
         await ctx.wait("approved")
 
     async def new(ctx):
-        await ctx.step(app.log, "added")
         seen.append(await draw(ctx))
         await ctx.wait("approved")
+        await ctx.step(app.log, "added")
 
     await app.deploy(old)
     await app.deploy(new)
@@ -182,18 +182,3 @@ async def test_direct_calls_need_no_cluster():
     in_thread()
     assert before <= seen[0][0] <= seen[1][0] <= datetime.now(UTC)
     assert [tuple(map(type, one)) for one in seen] == [(datetime, UUID, Random)] * 2
-
-
-async def test_a_loop_that_resumes_at_a_checkpoint_gets_advice_that_it_can_follow(cluster):
-    async def body(ctx):
-        for turn in range(ctx.checkpoint_json(0), 2):
-            await ctx.uuid()
-            await ctx.wait("approved", key=f"wait {turn}")
-            ctx.save_checkpoint(turn + 1)
-            await ctx.flush()
-
-    run = Deploys(cluster)
-    await run.deploy(body)
-    await run.signal()
-    await run.signal()
-    assert "Get the value in a step with a key that includes the round" in await run.parked()

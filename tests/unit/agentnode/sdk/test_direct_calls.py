@@ -39,9 +39,8 @@ def test_a_step_takes_a_model_with_a_generated_field_and_changes_its_argument() 
     assert shop() == ["jam", "tea"]
 
 
-@pytest.mark.parametrize("strict", [False, True])
-def test_a_result_of_the_wrong_type_is_reported(strict: bool) -> None:
-    @Agent(strict=strict).task()
+def test_a_result_of_the_wrong_type_is_reported() -> None:
+    @Agent().task()
     def shop(ctx: TaskContext) -> int:
         return ctx.step(count)
 

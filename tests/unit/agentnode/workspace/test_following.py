@@ -1,4 +1,4 @@
-"""A step finds what the recorded steps have left, under both sets of replay rules."""
+"""A step finds what the recorded steps have left."""
 
 import asyncio
 import gc
@@ -13,12 +13,10 @@ import pytest
 
 from agentnode import Agent, Context, FileSnapshot, Retry, TaskContext
 from coord.testing import crash_everywhere
-from tests.support.cross_products import sampled
 from tests.support.workspaces import (
     Fleet,
     append,
     append_slowly,
-    both_fleets,
     contents,
     shell,
     world,
@@ -49,7 +47,7 @@ both_kinds = pytest.mark.parametrize("body", [in_coroutine, in_thread])
 FINAL = {"a": "13", "dir/b": "2"}
 
 
-@sampled(both_kinds, both_fleets)
+@both_kinds
 async def test_files_follow_a_run_to_another_disk(fleet, body, disk, monkeypatch):
     handle = await fleet.start(body)
     assert not list(disk.iterdir())
@@ -60,18 +58,18 @@ async def test_files_follow_a_run_to_another_disk(fleet, body, disk, monkeypatch
 
 
 @pytest.mark.slow
-@sampled(both_kinds, pytest.mark.parametrize("strict", [True, False]))
+@both_kinds
 @pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
-async def test_a_crash_at_any_point_leaves_the_same_files(body, strict, disk, sample):
+async def test_a_crash_at_any_point_leaves_the_same_files(body, disk, sample):
     async def scenario(cluster):
-        fleet = Fleet(cluster, strict)
+        fleet = Fleet(cluster)
         assert await fleet.result(await fleet.start(fleet.task(body, attempts=9), False)) == FINAL
 
     assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
 @pytest.mark.slow
-@sampled(both_kinds, both_fleets)
+@both_kinds
 async def test_a_repeated_step_does_not_find_what_it_wrote(fleet, body):
     world.outages["3"] = 2
     assert await fleet.result(await fleet.start(body, False)) == FINAL
@@ -151,10 +149,6 @@ async def test_a_retry_from_a_step_keeps_the_files_of_a_later_effect(fleet):
     preview = await fleet.tasks.preview_retry(handle.task_id, first)
     await fleet.tasks.retry(handle.task_id, from_entry=preview)
     await fleet.run()
-    if not fleet.strict:
-        assert "before the replay has reached 'b'" in await fleet.parked(handle)
-        await fleet.tasks.resolve(handle.task_id, keep=True)
-        await fleet.run()
     assert await fleet.result(handle) == FINAL
     assert "".join(world.ran) == "12313"
 
@@ -317,9 +311,8 @@ async def test_a_changed_step_does_not_run_on_the_files_of_later_ones(fleet):
     assert await fleet.result(handle) == {"a": "x2"}
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_direct_call_gets_a_temporary_directory(strict):
-    agent = Agent(strict=strict)
+async def test_a_direct_call_gets_a_temporary_directory():
+    agent = Agent()
 
     @agent.task()
     async def coroutine(ctx: Context):
@@ -448,7 +441,7 @@ async def test_a_retried_step_does_not_run_on_files_that_were_cleaned_up(cluster
                 await ctx.step(remove, root)
 
     world.outages["2"] = 1
-    fleet = Fleet(cluster, strict=False)
+    fleet = Fleet(cluster)
     handle = await fleet.start(body)
     assert "--rerun takes them back" in await fleet.parked(handle)
     await fleet.tasks.resolve(handle.task_id, rerun=True)

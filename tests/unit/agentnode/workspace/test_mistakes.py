@@ -17,8 +17,7 @@ from agentnode.replay.journal.lease_paths import MARK, base_directory
 from agentnode.workspace.disk import LeaseDirectory, remove_leftovers, remove_own
 from coord.client import CoordError
 from coord.client.files.stored import TaskBlobs
-from tests.support.cross_products import sampled
-from tests.support.workspaces import append, both_fleets, contents, world
+from tests.support.workspaces import append, contents, world
 
 
 @pytest.mark.slow
@@ -47,7 +46,7 @@ from tests.support.workspaces import append, both_fleets, contents, world
         "argument",
     ],
 )
-@sampled(pytest.mark.parametrize("has_later_step", [True, False]), both_fleets)
+@pytest.mark.parametrize("has_later_step", [True, False])
 async def test_using_a_file_outside_a_step_names_it(fleet, use, has_later_step):
     async def body(ctx):
         async with ctx.workspace() as root:
@@ -111,18 +110,15 @@ async def test_a_child_may_get_output_that_mentions_the_workspace(fleet):
 
 
 @pytest.mark.slow
-@sampled(
-    pytest.mark.parametrize(
-        ("options", "message"),
-        [
-            ({"name": ""}, "name of a workspace"),
-            ({"name": 7}, "name of a workspace"),
-            ({"name": "x" * 151}, "name of a workspace"),
-            ({"ignore": None}, "list of patterns"),
-            ({"setup": "make"}, "setup must be a function"),
-        ],
-    ),
-    both_fleets,
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"name": ""}, "name of a workspace"),
+        ({"name": 7}, "name of a workspace"),
+        ({"name": "x" * 151}, "name of a workspace"),
+        ({"ignore": None}, "list of patterns"),
+        ({"setup": "make"}, "setup must be a function"),
+    ],
 )
 async def test_a_wrong_argument_is_not_retried(fleet, options, message):
     async def body(ctx):
@@ -281,11 +277,8 @@ def installing(folder, **options):
 
 
 @pytest.mark.slow
-@sampled(
-    pytest.mark.parametrize(
-        ("folder", "ignore"), [(".venv", [".venv"]), ("ui/node_modules", [..., "node_*/"])]
-    ),
-    both_fleets,
+@pytest.mark.parametrize(
+    ("folder", "ignore"), [(".venv", [".venv"]), ("ui/node_modules", [..., "node_*/"])]
 )
 async def test_ignored_dependencies_stop_the_run_until_it_has_a_setup(fleet, folder, ignore):
     handle = await fleet.start(installing(folder, ignore=ignore))
@@ -307,10 +300,7 @@ async def test_ignored_dependencies_stop_the_run_until_it_has_a_setup(fleet, fol
     assert world.ran.count("1") == 1
 
 
-@sampled(
-    pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache"]),
-    both_fleets,
-)
+@pytest.mark.parametrize("folder", ["__pycache__", ".pytest_cache"])
 async def test_a_cache_needs_no_setup(fleet, folder):
     assert await fleet.result(await fleet.start(installing(folder))) == {"lock": "1"}
 

@@ -12,17 +12,16 @@ from coord.client.runs.files import encode_recording
 from coord.client.runs.recordings import read_recording
 from coord.testing import crash_everywhere, explore, replay
 from coord.testing.exploring.faults import Kind
-from tests.support.cross_products import sampled
 from tests.support.offline import checked, verdicts
-from tests.support.workspaces import append, append_slowly, both_fleets, contents, world
+from tests.support.workspaces import append, append_slowly, contents, world
 
 
 def locate(root: Path, name: str) -> str:
     return f"found {root / name}"
 
 
-def application(strict, last="2"):
-    agent = Agent(strict=strict, record_inputs=True)
+def application(last="2"):
+    agent = Agent(record_inputs=True)
 
     @agent.task(retention_ms=200_000)
     async def child(ctx: Context, files: FileSnapshot) -> FileSnapshot:
@@ -55,10 +54,10 @@ async def replayed(client, agent, task_id):
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("name", [None, "chat"]), both_fleets)
+@pytest.mark.parametrize("name", [None, "chat"])
 async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, monkeypatch):
     client = fleet.cluster.client
-    fleet.agent, parent = application(fleet.strict)
+    fleet.agent, parent = application()
     handle = await fleet.start(parent, name)
     monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path / "on another machine"))
 
@@ -67,7 +66,7 @@ async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, mo
     assert answer.has_passed, answer.text
     assert contents(Path(answer.text.rpartition("where the journal ends: ")[2])) == {"log": "1c2"}
 
-    answer = await replayed(client, application(fleet.strict, last="3")[0], handle.task_id)
+    answer = await replayed(client, application(last="3")[0], handle.task_id)
     (files,) = answer.json["files"]
     assert files["before"] == answer.json["difference"]["entry"] > 0
     assert contents(Path(files["path"])) == {"log": "1c"}
@@ -93,7 +92,7 @@ async def test_a_replay_matches_and_restores_the_files(fleet, name, tmp_path, mo
 
 @pytest.mark.slow
 async def test_an_error_with_a_path_is_the_same_error(fleet):
-    fleet.agent, parent = application(fleet.strict)
+    fleet.agent, parent = application()
     handle = await fleet.start(parent)
     await handle.signal("go", True)
     await fleet.run()
@@ -144,7 +143,7 @@ def explore_workers(scenario):
 )
 async def test_each_worker_of_a_test_has_its_own_disk(disk, monkeypatch, search):
     monkeypatch.setattr("coord.testing.exploring.frontier._MOST_FAULTS", 1)
-    agent = Agent(strict=True)
+    agent = Agent()
 
     def read(root: Path) -> list[str]:
         world.ran.append(root)

@@ -21,13 +21,13 @@ from tests.unit.testing.test_erase import erase
 
 @pytest.fixture
 def fleet(cluster, disk):
-    return Fleet(cluster, strict=True)
+    return Fleet(cluster)
 
 
 @pytest.fixture
 async def secured(disk):
     async with checked_cluster(roles=["worker"]) as cluster:
-        yield Fleet(cluster, strict=True)
+        yield Fleet(cluster)
 
 
 async def allow(fleet, *rules):
@@ -103,7 +103,7 @@ async def test_work_on_a_queue_covers_files_of_parents_and_children(secured):
     await admin.auth.put_user("fixer", ["fixer"])
     secured.cluster.work(secured.agent, queues=["main"])
     async with Client(token=(await admin.auth.create_token("fixer")).text) as client:
-        only_fixes = Fleet(secured.cluster, strict=True)
+        only_fixes = Fleet(secured.cluster)
         fixes(only_fixes, queue="fixes")
         async with working(client, only_fixes.agent):
             handle = await parent.submit()

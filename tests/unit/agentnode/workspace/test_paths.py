@@ -54,14 +54,12 @@ async def in_coroutine(ctx, name=None):
     async with ctx.workspace(name) as root:
         await ctx.step(visit, root)
         await ctx.step(visit, root)
-    return ctx._run.rules.is_strict
 
 
 def in_thread(ctx, name=None):
     with ctx.workspace(name) as root:
         ctx.step(visit, root)
         ctx.step(visit, root)
-    return ctx._run.rules.is_strict
 
 
 @pytest.mark.slow
@@ -71,8 +69,8 @@ def in_thread(ctx, name=None):
 async def test_no_crash_changes_the_path(disk, body, name):
     async def scenario(cluster):
         world.ran.clear()
-        fleet = Fleet(cluster, strict=True)
-        assert await fleet.result(handle := await fleet.start(body, name))
+        fleet = Fleet(cluster)
+        await fleet.result(handle := await fleet.start(body, name))
         assert (len(set(world.ran)), await moves(fleet, handle)) == (1, [])
 
     assert await crash_everywhere(scenario) >= 6
@@ -178,7 +176,7 @@ async def test_a_run_moves_away_from_a_predecessor_and_stays_there(cluster, disk
         await two_visits(ctx)
         await two_visits(ctx)
 
-    fleet = Fleet(cluster, strict=True)
+    fleet = Fleet(cluster)
     handle = await fleet.start(fleet.task(body, attempts=1))
     os.makedirs(root := Path(world.ran[0]))
     with PREDECESSORS[kind](root):

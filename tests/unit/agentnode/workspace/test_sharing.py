@@ -6,8 +6,7 @@ import pytest
 
 from agentnode import Context, FileSnapshot, PermanentError
 from coord.testing import crash_everywhere
-from tests.support.cross_products import sampled
-from tests.support.workspaces import Fleet, append, both_fleets, contents, world
+from tests.support.workspaces import Fleet, append, contents, world
 
 
 async def turn(ctx, text):
@@ -31,7 +30,7 @@ def plain_turn(ctx, text):
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("body", [turn, plain_turn]), both_fleets)
+@pytest.mark.parametrize("body", [turn, plain_turn])
 async def test_runs_take_turns_in_a_named_workspace(fleet, body):
     task = fleet.task(body)
     _, waiting, failing, last = [await fleet.start(task, text) for text in "a?!b"]
@@ -55,7 +54,7 @@ async def test_a_named_workspace_outlives_the_runs_that_wrote_it(fleet):
 @pytest.mark.parametrize("sample", [8, pytest.param(None, marks=pytest.mark.long)])
 async def test_a_crash_at_any_point_adds_a_turn_once(disk, sample):
     async def scenario(cluster):
-        fleet = Fleet(cluster, strict=True)
+        fleet = Fleet(cluster)
         task = fleet.task(turn, attempts=9)
         await fleet.start(task, "a")
         assert await fleet.result(await fleet.start(task, "b")) == {"notes": "ab"}

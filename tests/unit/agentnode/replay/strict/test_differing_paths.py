@@ -22,7 +22,7 @@ async def ask(model: str, messages: list) -> int:
     ],
 )
 async def test_the_reason_has_the_path_and_a_working_remedy(cluster, record_inputs, read, expected):
-    agent = Agent(strict=True, record_inputs=record_inputs)
+    agent = Agent(record_inputs=record_inputs)
 
     @agent.task()
     async def work(ctx: Context, is_fixed: bool):

@@ -50,8 +50,7 @@ async def test_such_a_run_replays(app, body):
     assert (await app.result(), world.ledger.count("total 3")) == ("total 3", 1)
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_its_child_is_not_started_again(app, strict):
+async def test_its_child_is_not_started_again(app):
     agent = Agent(queue="children")
 
     @agent.task()
@@ -62,8 +61,8 @@ async def test_its_child_is_not_started_again(app, strict):
         return await ctx.call(child, read(b"[1,2]"))
 
     app.cluster.work(agent)
-    await app.deploy(then_wait, body, before, strict=strict)
-    await app.deploy(then_wait, body, today, strict=strict)
+    await app.deploy(then_wait, body, before)
+    await app.deploy(then_wait, body, today)
     await app.signal()
     assert (await app.result(), world.ledger) == ("total 3", ["total 3"])
 

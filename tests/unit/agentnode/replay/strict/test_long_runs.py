@@ -135,8 +135,7 @@ async def test_a_replay_does_not_keep_the_arguments_of_its_calls(app):
     assert await app.result() == 1
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_replay_lets_the_event_loop_run(app, monkeypatch, strict):
+async def test_a_replay_lets_the_event_loop_run(app, monkeypatch):
     async def body(ctx):
         asyncio.get_running_loop().call_soon((iterated := asyncio.Event()).set)
         for number in range(10):
@@ -146,7 +145,7 @@ async def test_a_replay_lets_the_event_loop_run(app, monkeypatch, strict):
 
     seen = []
     monkeypatch.setattr(pacing, "_SLICE_S", 0)
-    await app.deploy(body, seconds=700, strict=strict)
+    await app.deploy(body, seconds=700)
     assert seen == [True, True]
 
 

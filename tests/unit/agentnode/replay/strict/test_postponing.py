@@ -34,20 +34,19 @@ def in_thread(ctx, how):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("body", [in_coroutine, in_thread])
-@pytest.mark.parametrize(("strict", "how"), [(True, ""), (False, ""), (True, "swallow")])
-async def test_the_task_suspends_and_uses_up_no_attempt(app, body, strict, how):
+@pytest.mark.parametrize("how", ["", "swallow"])
+async def test_the_task_suspends_and_uses_up_no_attempt(app, body, how):
     world.outages["gate"] = 3
-    await app.deploy(body, how, strict=strict, attempts=1, seconds=250)
+    await app.deploy(body, how, attempts=1, seconds=250)
     assert (await app.get()).state.name == "SUSPENDED"
     await app.cluster.advance(60)
     assert (await app.result(), world.ledger) == ("ask", ["write first", "ask"])
 
 
 @pytest.mark.parametrize("body", [in_coroutine, in_thread])
-@pytest.mark.parametrize("strict", [True, False])
-async def test_an_integration_can_wait_for_a_signal(app, body, strict):
+async def test_an_integration_can_wait_for_a_signal(app, body):
     world.outages["gate"] = 2
-    await app.deploy(body, "signal", strict=strict, attempts=1, seconds=1_000)
+    await app.deploy(body, "signal", attempts=1, seconds=1_000)
     for _ in range(2):
         assert (await app.get()).state.name == "SUSPENDED"
         await app.signal("open")

@@ -278,7 +278,7 @@ async def test_an_effect_that_changed_its_argument_is_not_repeated(app, remedy):
 @pytest.mark.parametrize("remedy", ["remove cache_ms", "move the effect to an uncached caller"])
 async def test_an_effect_leaves_the_cache(app, remedy):
     def deploy(*, is_cached, is_moved):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         @agent.task(cache_ms=10**9 * is_cached)
         async def quote(ctx: Context) -> str:
@@ -313,7 +313,7 @@ async def test_an_effect_leaves_the_cache(app, remedy):
 
 
 async def test_a_step_with_retried_output_leaves_its_effect(app):
-    agent, fixed = Agent(strict=True), False
+    agent, fixed = Agent(), False
 
     async def draft() -> str:
         current_context().emit("chunk")

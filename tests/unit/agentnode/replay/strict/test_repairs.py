@@ -104,7 +104,7 @@ async def test_a_rerun_does_not_repeat_an_effect_that_has_succeeded(app):
 async def test_a_rerun_does_not_trust_a_child_that_found_nothing_before_the_lock_was_lost(
     app, cluster, form
 ):
-    agent, seats = Agent(strict=True), {}
+    agent, seats = Agent(), {}
 
     def holder() -> str | None:
         return seats.get("1A")

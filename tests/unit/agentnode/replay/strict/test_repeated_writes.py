@@ -11,7 +11,7 @@ from agentnode import Agent, ReplayError
 from coord.client import NewMessage, TaskSpec
 from tests.support.strict import act, claiming_as_last_release, world
 
-others = Agent(queue="others", strict=True)
+others = Agent(queue="others")
 
 
 @others.task()

@@ -74,12 +74,12 @@ async def inside_a_step(ctx: Context) -> str:
         "handler",
         [in_coroutine, in_thread, beside_a_step, beside_an_effect, under_a_timeout, inside_a_step],
     ),
-    pytest.mark.parametrize(("strict", "durable"), [(True, True), (True, False), (False, True)]),
+    pytest.mark.parametrize("durable", [True, False]),
 )
-async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, strict, durable):
+async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, durable):
     tries.clear()
     others.clear()
-    agent = Agent(strict=strict)
+    agent = Agent()
     reply = agent.task(retry=Retry(1), durable_output=durable)(handler)
     cluster.work(agent)
     task, text = await reply.submit(), ""
@@ -92,10 +92,9 @@ async def test_readers_end_with_the_chunks_of_the_last_try(cluster, handler, str
     assert others == (["began", "ended"] if "beside" in handler.__name__ else [])
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_output_inside_an_effect_cannot_be_replaced(cluster, strict):
+async def test_output_inside_an_effect_cannot_be_replaced(cluster):
     tries.clear()
-    agent = Agent(strict=strict)
+    agent = Agent()
 
     @agent.task(durable_output=True)
     async def reply(ctx: Context) -> str:
@@ -103,9 +102,6 @@ async def test_output_inside_an_effect_cannot_be_replaced(cluster, strict):
 
     cluster.work(agent)
     task = await reply.submit()
-    if strict:
-        with pytest.raises(TaskFailedError, match="Make the step outside the effect"):
-            await task.result()
-    else:
-        assert await task.result() == "Hello"
-    assert len(tries) == (1 if strict else 3)
+    with pytest.raises(TaskFailedError, match="Make the step outside the effect"):
+        await task.result()
+    assert len(tries) == 1

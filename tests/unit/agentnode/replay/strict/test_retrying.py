@@ -1,4 +1,4 @@
-"""`ctx.retrying` tries a step again before the handler sees its failure, under either rules."""
+"""`ctx.retrying` tries a step again before the handler sees its failure."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +9,6 @@ from agentnode import Agent, Context, PermanentError, Retry, RetryLater, hours
 from tests.support.cross_products import sampled
 from tests.support.strict import act, charge, slowly, world
 
-both_rules = pytest.mark.parametrize("strict", [False, True])
 HOURLY = Retry(4, backoff_initial_ms=hours(1), backoff_multiplier_permille=1_000)
 
 
@@ -30,15 +29,12 @@ def blocking_checkout(ctx, retry):
 
 
 @sampled(
-    both_rules,
     pytest.mark.parametrize("handler", [checkout, blocking_checkout]),
     pytest.mark.parametrize(("failures", "result"), [(3, "charged"), (9, "gave up")]),
 )
-async def test_the_count_and_the_key_survive_and_no_worker_is_held(
-    app, strict, handler, failures, result
-):
+async def test_the_count_and_the_key_survive_and_no_worker_is_held(app, handler, failures, result):
     world.outages["charge"] = failures
-    await app.deploy(handler, HOURLY, strict=strict)
+    await app.deploy(handler, HOURLY)
     for tries in 1, 2, 3:
         assert ((await app.get()).state.name, len(world.keys)) == ("SUSPENDED", tries)
         await app.crash(seconds=3_600 * 1.21)
@@ -47,37 +43,34 @@ async def test_the_count_and_the_key_survive_and_no_worker_is_held(
     assert (await app.get()).attempt == 1
 
 
-@both_rules
-async def test_the_count_survives_a_crash_during_a_short_backoff(app, strict):
+async def test_the_count_survives_a_crash_during_a_short_backoff(app):
     world.outages["charge"] = 9
-    await app.deploy(checkout, Retry(3, backoff_initial_ms=500), strict=strict, seconds=0.8)
+    await app.deploy(checkout, Retry(3, backoff_initial_ms=500), seconds=0.8)
     assert len(world.keys) == 2
     await app.crash()
     assert await app.result() == "gave up"
     assert len(world.keys) == 3
 
 
-@both_rules
-async def test_each_attempt_of_the_task_counts_anew(app, strict):
+async def test_each_attempt_of_the_task_counts_anew(app):
     async def unhandled(ctx):
         with ctx.retrying(Retry(2)):
             return await ctx.step(charge)
 
     world.outages["charge"] = 5
-    await app.deploy(unhandled, strict=strict)
+    await app.deploy(unhandled)
     assert await app.result() == "charged"
     assert ((await app.get()).attempt, len(set(world.keys))) == (3, 1)
 
 
-@both_rules
-async def test_branches_back_off_together_and_a_patch_is_new(app, strict):
+async def test_branches_back_off_together_and_a_patch_is_new(app):
     async def fan_out(ctx):
         with ctx.retrying(HOURLY):
             steps = [ctx.step(slowly, name, 1) for name in "abc"]
         return [*await asyncio.gather(*steps), await ctx.patched("new")]
 
     world.outages.update(a=1, b=2)
-    await app.deploy(fan_out, strict=strict)
+    await app.deploy(fan_out)
     assert (await app.get()).state.name == "SUSPENDED"
     await app.cluster.advance(hours=3)
     assert await app.result() == ["a", "b", "c", True]
@@ -126,8 +119,7 @@ async def test_a_requested_delay_replaces_the_backoff(app):
     await app.result()
 
 
-@both_rules
-async def test_only_the_innermost_step_is_retried(app, strict):
+async def test_only_the_innermost_step_is_retried(app):
     async def nested(ctx):
         async def outer():
             await ctx.step(act, "inner")
@@ -137,7 +129,7 @@ async def test_only_the_innermost_step_is_retried(app, strict):
             await ctx.step(outer)
 
     world.outages.update(inner=2, outer=1)
-    await app.deploy(nested, strict=strict)
+    await app.deploy(nested)
     await app.result()
     assert (world.ledger, (await app.get()).attempt) == (["inner", "outer"], 2)
 

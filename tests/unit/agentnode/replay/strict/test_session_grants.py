@@ -1,4 +1,4 @@
-"""A session's grant around a durable call stops a strict run, and is a warning in any other."""
+"""A session's grant around a durable call stops the run."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, Result, current_context
 from coord.client import Client
@@ -120,13 +119,9 @@ def name_of(case):
     return "-".join([case[0].__name__, *case[1:]])
 
 
-def warnings_in(logs):
-    return [one["event"] for one in logs if "ctx.lock" in one["event"]]
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("case", WRONG, ids=name_of)
-async def test_a_strict_run_stops_before_the_call_and_frees_the_grant(app, case):
+async def test_a_run_stops_before_the_call_and_frees_the_grant(app, case):
     await app.deploy(*case, seconds=5)
     error = await app.error()
     assert re.search(r"ReplayError: .* holds \w+ 'door'.* Use ctx.lock", error)
@@ -135,15 +130,6 @@ async def test_a_strict_run_stops_before_the_call_and_frees_the_grant(app, case)
     await app.cluster.advance(5)
     assert "Use ctx.lock" in await app.error()
     assert world.ledger == []
-
-
-@pytest.mark.parametrize("case", [(block, "lock"), (plain_block, "all"), (two_steps,)], ids=name_of)
-async def test_the_default_rules_warn_once_and_continue(app, case):
-    with capture_logs() as logs:
-        await app.deploy(*case, strict=False, seconds=5)
-    await app.result()
-    assert world.ledger == ["write"]
-    assert len(warnings_in(logs)) == 1
 
 
 async def kept_by_effect(ctx):
@@ -243,7 +229,7 @@ async def test_a_grant_around_no_durable_call_is_accepted(app, body):
 
 
 async def test_the_grants_of_the_process_and_of_other_runs_are_ignored(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def holder(ctx: Context) -> None:

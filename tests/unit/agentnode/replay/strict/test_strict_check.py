@@ -1,4 +1,4 @@
-"""For a strict run, the verdict of `agentnode check` is what a worker then does."""
+"""The verdict of `agentnode check` is what a worker then does."""
 
 import itertools
 
@@ -11,7 +11,7 @@ from tests.support.edited_files import EditedApp
 from tests.support.offline import checked, replayed
 
 APP = """
-agent = Agent(strict=STRICT, record_inputs=True)
+agent = Agent(record_inputs=True)
 task = agent.task(retry=Retry(1), retention_ms=days(1))
 
 async def review(text: str) -> str:
@@ -94,10 +94,10 @@ CASES = [
 ]
 
 
-async def started(cluster, folder, pause, *, strict=True, source=APP):
+async def started(cluster, folder, pause, *, source=APP):
     app = EditedApp(cluster, folder)
     app.outside["down"] = True
-    await app.start(source.replace("STRICT", str(strict)).replace("PAUSE", PAUSES[pause]))
+    await app.start(source.replace("PAUSE", PAUSES[pause]))
     return app
 
 
@@ -146,7 +146,7 @@ async def test_the_verdict_is_the_workers(cluster, tmp_path, edit, pause, keeps)
 
 
 async def test_a_run_that_has_only_begun_to_wait_is_checked(cluster, tmp_path):
-    source = "agent = Agent(strict=True)\n@agent.task()\nasync def work(ctx: Context):\n    PAUSE"
+    source = "agent = Agent()\n@agent.task()\nasync def work(ctx: Context):\n    PAUSE"
     app = await started(cluster, tmp_path, "signal", source=source)
     await app.deploy(PAUSES["signal"], "pass")
     assert verdict_of(await checked(cluster.client, app.agent)) == "parked"
@@ -154,16 +154,11 @@ async def test_a_run_that_has_only_begun_to_wait_is_checked(cluster, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_dead_run_fails_the_check_only_if_it_is_strict(cluster, tmp_path, strict):
-    app = await started(cluster, tmp_path, "dead", strict=strict)
+async def test_a_dead_run_fails_the_check(cluster, tmp_path):
+    app = await started(cluster, tmp_path, "dead")
     await app.deploy('key="pay"', 'key="charge"')
     report = await checked(cluster.client, app.agent)
     shown = check_json(report, ["default"])
-    assert (report.is_safe, shown["parked"], shown["dead"]["parked"]) == (
-        not strict,
-        strict,
-        not strict,
-    )
+    assert (report.is_safe, shown["parked"], shown["dead"]["parked"]) == (False, 1, 0)
     assert "dead" in check_text(report, ["default"], "app.py")
     assert await continued(app, "dead") == "parked"

@@ -1,4 +1,4 @@
-"""What the default rules only warn about ends a strict run on its first execution."""
+"""A possibly wrong result ends a run on its first execution."""
 
 import asyncio
 import uuid
@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel, Field, SecretStr
-from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Registry, Result, Results, Retry, current_context, wait_for
+from agentnode import Agent, Context, Result, Results, Retry, current_context, wait_for
 from coord.client import TaskState
 
 
@@ -105,20 +104,19 @@ DOUBTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize("text", DOUBTS)
-async def test_a_possibly_wrong_result_stops_only_a_strict_run(cluster, text, strict):
-    agent = Agent(strict=strict)
+async def test_a_possibly_wrong_result_stops_the_run(cluster, text):
+    agent = Agent()
     await DOUBTS[text](agent)
     cluster.work(agent)
     await cluster.advance(5)
     dead = await cluster.client.tasks.list(states=[TaskState.DEAD])
-    assert [(text in one.last_error, one.attempt) for one in dead] == [(True, 1)] * strict
+    assert [(text in one.last_error, one.attempt) for one in dead] == [(True, 1)]
     assert not await cluster.client.tasks.list(states=[TaskState.READY, TaskState.CLAIMED])
 
 
-async def test_a_strict_run_may_submit_with_a_key_or_inside_a_step(cluster):
-    agent, ran = Agent(strict=True), []
+async def test_a_run_may_submit_with_a_key_or_inside_a_step(cluster):
+    agent, ran = Agent(), []
 
     @agent.task()
     async def child(text: str) -> None:
@@ -152,20 +150,3 @@ async def test_passing_the_context_to_a_step_names_current_context(cluster):
     cluster.work(agent)
     with pytest.raises(Exception, match=r"call agentnode\.current_context\(\) in the function"):
         await (await work.submit()).result()
-
-
-@pytest.mark.parametrize(
-    ("make", "count"), [(Agent, 1), (lambda: Agent(strict=True), 0), (Registry, 0)]
-)
-async def test_a_worker_of_a_default_agent_recommends_strict_once(cluster, make, count):
-    application = make()
-
-    @application.task()
-    async def work() -> None: ...
-
-    with capture_logs() as logs:
-        cluster.work(application, queues=["default"])
-        for _ in range(2):
-            await cluster.client.tasks.submit("default", type="work")
-        await cluster.advance(5)
-    assert sum("strict=True" in one["event"] for one in logs) == count

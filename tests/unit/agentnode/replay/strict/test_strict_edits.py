@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pydantic
 import pytest
 
-from agentnode import Agent, ApprovalRejectedError, hours
+from agentnode import ApprovalRejectedError, hours
 from coord.client.diagnosis.stalls import with_stall
 from tests.support.strict import act, charge, check, slowly, world, write
 
@@ -376,22 +376,21 @@ async def test_a_fork_continues_from_an_entry(app):
     assert world.ledger[3:] == ["check write brief", "publish write brief"]
 
 
-# ---- the choice of the rules
+# ---- the format of the journal
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("began_strict", [False, True])
-async def test_a_run_keeps_the_rules_that_it_began_with(app, began_strict):
+async def test_the_format_is_recognized_although_the_claim_shows_no_call(app):
     async def keyed(ctx, prompt):
         await ctx.step(write, prompt, key="draft")
         await ctx.wait("go")
 
-    await app.deploy(keyed, "old", strict=began_strict)
+    await app.deploy(keyed, "old")
     for number in range(150):  # they displace the calls from the entries that come with a claim
         await app.task.signal(f"other-{number % 3}")
-    await app.deploy(keyed, "new", strict=not began_strict)
+    await app.deploy(keyed, "new")
     await app.signal()
-    assert bool(await app.parked()) == began_strict
+    assert "another value for its argument 'prompt'" in await app.parked()
     assert world.ledger == ["write old"]
 
 
@@ -410,11 +409,6 @@ async def test_a_worker_with_a_lower_journal_format_never_gets_a_strict_run(
     monkeypatch.setattr("coord.client.tasks.claims.JOURNAL_FORMAT", 3)
     assert not await app.tasks.claim(["default"], wait_ms=1_000)
     assert "journal_format 4 or more" in (await app.tasks.explain(app.task.task_id)).summary
-
-
-def test_strict_conflicts_with_rerun():
-    with pytest.raises(ValueError, match="conflicts with strict=True"):
-        Agent(strict=True, on_change="rerun")
 
 
 async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monkeypatch):

@@ -285,7 +285,7 @@ async def test_a_plain_handler_gets_the_same_error(app):
 
 
 async def test_a_direct_call_gets_it_too():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def article(ctx: Context):
@@ -424,7 +424,7 @@ async def test_a_bounded_fan_out_may_share_data_that_stays_the_same_meanwhile(ap
 
 
 async def test_the_generated_fields_of_a_payload_are_recorded(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def ship(ctx: Context, order: Order) -> bool:

@@ -9,8 +9,7 @@ import pytest
 from tests.support.strict import act, slowly, world, write
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_timeout_does_not_lose_the_results_before_it(app, strict):
+async def test_a_timeout_does_not_lose_the_results_before_it(app):
     async def research(ctx):
         found = []
 
@@ -25,7 +24,7 @@ async def test_a_timeout_does_not_lose_the_results_before_it(app, strict):
             await ctx.wait("go")
         return found
 
-    await app.deploy(research, strict=strict)
+    await app.deploy(research)
     await app.signal()
     assert await app.result() == ["search 1", "search 2"]
 

@@ -1,4 +1,4 @@
-"""What an operator sees of strict runs, and of steps that `ctx.retrying` tries again."""
+"""What an operator sees of runs, and of steps that `ctx.retrying` tries again."""
 
 import asyncio
 import itertools
@@ -17,8 +17,6 @@ from tests.support.offline import replayed, verdicts
 from tests.support.pages import Shell
 
 APP = """
-agent = Agent(strict=STRICT)
-
 async def ship() -> str:
     if outside("down"):
         raise ConnectionError("the carrier is down")
@@ -39,19 +37,18 @@ async def work(ctx: Context) -> str:
 ERROR = "ConnectionError: the carrier is down"
 
 
-async def started(cluster, folder, *, strict=True):
+async def started(cluster, folder):
     app = EditedApp(cluster, folder)
     app.outside["down"] = True
-    await app.start(APP.replace("STRICT", str(strict)))
+    await app.start(APP)
     return app, app.task.task_id, Shell(cluster.client.endpoints).run
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_step_in_its_backoff(tmp_path, strict):
+async def test_a_step_in_its_backoff(tmp_path):
     async with dashboard() as d:
         cluster = d.cluster
-        app, task_id, run = await started(cluster, tmp_path, strict=strict)
+        app, task_id, run = await started(cluster, tmp_path)
         await cluster.advance(minutes=80)
         shown = json.loads(await run(f"coord task explain {task_id} -o json"))
         (retry,) = shown["retrying"]
@@ -123,7 +120,7 @@ async def flaky(number: int) -> None:
 
 def scenario_of(increment):
     async def scenario(cluster):
-        agent, numbers = Agent(strict=True), itertools.count(0, increment)
+        agent, numbers = Agent(), itertools.count(0, increment)
         failures[:] = [ConnectionError()]
 
         @agent.task()

@@ -19,10 +19,10 @@ TWICE = Retry(2, backoff_initial_ms=1)
 outside = SimpleNamespace()
 
 
-@pytest.fixture(params=[False, True], ids=["default", "strict"])
-def agent(request):
+@pytest.fixture
+def agent():
     outside.log, outside.release, outside.ended = [], threading.Event(), threading.Event()
-    yield Agent(strict=request.param)
+    yield Agent()
     outside.release.set()
 
 
