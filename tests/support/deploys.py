@@ -4,9 +4,10 @@ import asyncio
 import inspect
 import itertools
 
-from agentnode import Agent, Context, Retry, TaskContext
+from agentnode import Agent, Context, Retry, TaskContext, service
 
 
+@service
 class Deploys:
     """`calls` lists the steps that ran. Each `write` returns a new text, as a model does."""
 

@@ -4,7 +4,7 @@ import itertools
 import runpy
 import textwrap
 
-from agentnode import current_context
+from agentnode import current_context, service
 
 PRELUDE = """
 import asyncio, functools, time, uuid
@@ -21,6 +21,7 @@ async def pay(order: str) -> str:
 """
 
 
+@service
 class EditedApp:
     """The file's task is `work`. It reaches the outside world through `model`, `act` and `outside`,
     and `ledger` lists what that world has seen."""

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from agentnode import Agent, Context, Retry, TaskContext, current_context
+from agentnode import Agent, Context, Retry, TaskContext, current_context, service
 
 
 class World:
@@ -18,6 +18,11 @@ class World:
 
 
 world = World()
+
+
+@service
+class Log(list):
+    """A list outside the run, which a step may capture and change."""
 
 
 def act(what: str, *details) -> str:

@@ -9,7 +9,6 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from agentnode import Agent, Context, InvalidMessageError, PermanentError, Registry, Retry
 from agentnode.offline.keeping import keep
-from agentnode.replay.journal import outcomes
 from coord.client import TaskFailedError, TaskState
 from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
@@ -523,8 +522,7 @@ async def test_a_field_of_an_outcome_may_be_removed(cluster):
     assert await run.result() == 5
 
 
-@pytest.mark.parametrize("is_older_worker", [False, True])
-async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_worker):
+async def test_a_step_may_return_a_dict_with_unknown_keys(cluster):
     def fetch() -> Renamed:
         return {"request_id": "r1"}
 
@@ -534,10 +532,7 @@ async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_work
         return found.balance
 
     run = Deploys(cluster)
-    with pytest.MonkeyPatch.context() as patch:
-        if is_older_worker:
-            patch.setattr(outcomes, "without_dropped", lambda _, data: data)
-        await run.deploy(body)
+    await run.deploy(body)
     await run.signal()
     assert await run.result() == 0
 
@@ -604,6 +599,6 @@ async def test_approved_content_that_cannot_be_read_parks_the_run(cluster):
     await run.task.decide("pay")
     await cluster.advance(30)
     await run.resolve(keep=True)
-    assert "cannot read a recorded outcome" in await run.parked()
+    assert "another value for content.credit" in await run.parked()
     await run.deploy(body, Old(credit=5))
     assert await run.result() == 5

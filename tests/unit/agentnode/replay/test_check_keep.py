@@ -218,7 +218,7 @@ async def test_a_run_that_keeping_would_not_help_is_excluded(cluster):
         raise ValueError("the draft is too short")
 
     report = await checked(cluster.client, release("long", refuse)[0], keep=True)
-    assert "would fail with the recorded outcomes" in report.excluded[handle.task_id]
+    assert "still be parked: the handler raises ValueError" in report.excluded[handle.task_id]
 
     other = Agent()
 

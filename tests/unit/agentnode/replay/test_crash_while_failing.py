@@ -4,12 +4,13 @@ import pytest
 
 from agentnode import Agent, Context, Overloaded
 from coord.testing import crash_everywhere
+from tests.support.strict import Log
 
 
 @pytest.mark.slow
 async def test_a_repeated_step_is_not_reported_as_nondeterminism():
     agent = Agent()
-    calls = []
+    calls = Log()
 
     async def ask() -> str:
         calls.append("ask")

@@ -43,12 +43,12 @@ async def added_model(ctx):
 
 
 @pytest.mark.parametrize("body", [generated_field, changed_dict, added_model])
-async def test_a_rejected_call_does_not_reveal_its_secret(cluster, monkeypatch, body):
+async def test_a_secret_in_the_data_of_a_step_is_not_stored(cluster, monkeypatch, body):
     monkeypatch.setenv("SHOP_TOKEN", OLD)
     run = Deploys(cluster)
     await run.deploy(body)
     error = (await run.task.info()).last_error
-    assert error.startswith("ReplayError")
+    assert error.startswith("ReplayError") is (body is not generated_field)
     assert b"0123456789" not in error.encode() + await stored(cluster, run.task)
 
 

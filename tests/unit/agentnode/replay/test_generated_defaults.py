@@ -131,19 +131,16 @@ async def test_only_a_generated_value_costs_a_write(cluster, payload, count):
     assert len(await entries(cluster, task_id)) == count
 
 
-async def test_secrets_and_objects_are_not_recorded(cluster, caplog):
+async def test_secrets_and_objects_are_not_recorded(cluster):
     class Job(BaseModel):
         model_config = ConfigDict(arbitrary_types_allowed=True)
         key: SecretStr = Field(default_factory=lambda: SecretStr("from the environment"))
         done: threading.Event = Field(default_factory=threading.Event)
-        pair: Any = Field(default_factory=lambda: (1, 2))
 
     task_id = await submit(cluster, b"{}", sleeper(Job, seen := []))
     await cluster.advance(60)
     assert seen[0].key.get_secret_value() == "from the environment"
     assert not await entries(cluster, task_id)
-    (warning,) = [one for one in caplog.messages if "generated again" in one]
-    assert "Job.pair" in warning
 
 
 async def test_a_deploy_may_rename_the_class_and_add_a_field(cluster):

@@ -17,6 +17,7 @@ from agentnode.replay.journal.slots import Address, Slot
 from coord.client import ClaimedTask, TaskFailedError
 from coord.node.rpc.server import ServerSettings
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.strict import Log
 
 
 @pytest.mark.slow
@@ -25,14 +26,14 @@ async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes(
     sample: int | None,
 ) -> None:
     async def scenario(cluster: LocalCluster) -> None:
-        agent, seen = Agent(), set[tuple[str, str]]()
+        agent, seen = Agent(), Log()
 
         @agent.mailbox("mailer")
         async def mailer(ctx: Context) -> None:
             message = await ctx.receive_message(returns=str)
 
             async def send(what: str) -> None:
-                seen.add((f"{message.value} {what}", ctx.idempotency_key))
+                seen.append((f"{message.value} {what}", ctx.idempotency_key))
 
             await ctx.once(send, "effect", key="mail", repeatable=True)
             await ctx.step(send, "step", key="mail")
@@ -43,13 +44,13 @@ async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes(
         cluster.work(agent)
         for name in ("ann", "bob"):
             await cluster.client.mailboxes.request("mailer/1", name, timeout_ms=600_000)
-        assert len(seen) == len({UUID(key) for _, key in seen}) == len(dict(seen)) == 8
+        assert len(set(seen)) == len({UUID(key) for _, key in seen}) == len(dict(seen)) == 8
 
     assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
 async def test_an_operators_retry_on_new_code_keeps_the_key_and_a_fork_does_not() -> None:
-    old, new, keys = Agent(), Agent(), list[str]()
+    old, new, keys = Agent(), Agent(), Log()
 
     @old.task(name="pay")
     def broken(ctx: TaskContext) -> None:
@@ -119,7 +120,7 @@ def test_only_a_message_from_after_a_restore_changes_the_keys_of_a_turn() -> Non
 
 
 async def test_a_failed_turn_keeps_its_key_for_a_retry_and_shares_it_with_no_other() -> None:
-    agent, seen, failed = Agent(), list[tuple[str, str]](), list[str]()
+    agent, seen, failed = Agent(), Log(), Log()
 
     @agent.mailbox("mailer", max_attempts=1)
     async def mailer(ctx: Context) -> None:

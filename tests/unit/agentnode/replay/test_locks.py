@@ -265,8 +265,6 @@ async def test_a_key_does_the_same_for_branches(fleet):
     )
 
 
-
-
 # ---- releases
 
 
@@ -557,7 +555,7 @@ async def test_a_run_takes_its_lock_again_if_it_has_had_no_other_holder(fleet, l
 
 
 @pytest.mark.slow
-@losses, both_kinds
+@sampled(losses, both_kinds)
 async def test_after_another_holder_it_parks_until_the_block_is_run_again(fleet, lose, body):
     handle = await fleet.start(task := fleet.task(body), True)
     resume = await lose(fleet, handle)
@@ -686,7 +684,7 @@ async def test_a_block_that_was_added_does_not_replay_an_earlier_read(cluster, b
     fleet.agent, fleet.workers = Agent(), None
     await fleet.start(fleet.task(body), False)
     await fleet.go(handle)
-    assert "from before its block had lock 'counter'" in await fleet.why(handle)
+    assert "'lock counter' is new, and comes in place of step 'read'" in await fleet.why(handle)
     assert world.log.count("write") == 1
 
 

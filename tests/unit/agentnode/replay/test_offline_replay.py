@@ -108,12 +108,12 @@ def blocking_renamed(ctx: TaskContext, name: str) -> str:
         (patched, "continue", "completed", "Match"),
         (extended, "continue", "completed", "Match"),
         (blocking, "continue", "completed", "Match"),
-        (removed, "continue", "completed", "entry 1 is step 'write'"),
+        (removed, "parked", "parked", "step 'write' of entry 1"),
         (prompt, "parked", "parked", "another value for its argument 'prompt'"),
         (blocking_prompt, "parked", "parked", "another value for its argument 'prompt'"),
         (signature, "parked", "parked", "the payload is not valid"),
-        (renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
-        (blocking_renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
+        (renamed, "parked", "parked", "in place of step 'write' of entry 1"),
+        (blocking_renamed, "parked", "parked", "in place of step 'write' of entry 1"),
         (broken, "failed", "dead", "raises KeyError: 'Ada'"),
     ],
 )
@@ -190,9 +190,9 @@ async def test_a_reader_replays_a_run_at_every_stage():
 
 @pytest.mark.parametrize(
     ("prompts", "shown"),
-    [("ab", "Match"), ("ax", "another value"), ("a", "does not call"), ("abc", "without it")],
+    [("ab", "Match"), ("ax", "another value"), ("a", "was skipped"), ("abc", "without it")],
 )
-async def test_a_finished_run_without_commitments_is_compared_strictly(cluster, prompts, shown):
+async def test_a_finished_run_is_compared_call_by_call(cluster, prompts, shown):
     def drafting(prompts):
         async def handler(ctx: Context, name: str) -> None:
             for one in prompts:
@@ -242,7 +242,7 @@ async def test_a_write_or_a_hang_outside_a_step_leaves_the_run_undecided(cluster
             if how == "hang":
                 await asyncio.Event().wait()
             elif how == "submit":
-                await task.submit("Bo")
+                await task.options(idempotency_key="k").submit("Bo")
             else:
                 await (ctx.client if how == "context" else cluster.client).kv.put("key", b"1")
         return await original(ctx, name)
@@ -277,7 +277,8 @@ async def test_the_turns_and_states_of_mailbox_agents(cluster):
         await cluster.advance(5)
     assert await verdicts(cluster.client, cart(str)) == {"continue": 3}
     assert await verdicts(cluster.client, cart(str, "cost")) == {"continue": 2, "parked": 1}
-    assert await verdicts(cluster.client, cart(int)) == {"parked": 3}
+    # The dead turn counts too, in addition to the state that it has left for the next instance.
+    assert await verdicts(cluster.client, cart(int)) == {"parked": 4}
     for task in await cluster.client.tasks.list():
         assert "Match" in await replayed(cluster.client, cart(str), task.task_id)
     cluster.work(cart(int))

@@ -10,7 +10,6 @@ import pytest
 from pydantic import BaseModel, Field
 
 from agentnode import TaskFailedError
-from agentnode.base.task_warnings import warn_once_per_process
 from tests.support.deploys import Deploys
 
 
@@ -28,14 +27,15 @@ class Ticket(BaseModel):
 
 @pytest.fixture
 async def app(cluster):
-    warn_once_per_process.cache_clear()
     return Deploys(cluster)
 
 
 def paid(app, value, returns=Any):
+    app.value = value
+
     def ask():
         app.calls.append("paid")
-        return value
+        return app.value
 
     ask.__annotations__["return"] = returns
     return ask
@@ -121,24 +121,29 @@ async def test_defaults_that_the_annotation_generates_are_part_of_the_outcome(ap
 
 
 @pytest.mark.parametrize(
-    ("value", "returns", "result", "warning"),
+    ("value", "problem"),
     [
-        (Decimal("1.10"), Any, "1.10", "a value of type Decimal in its outcome becomes a string"),
-        ({"a": [(date(2030, 1, 2),)]}, Any, {"a": [["2030-01-02"]]}, "a value of type date"),
-        ([{1: "a"}], Any, [{"1": "a"}], "keys of type int in its outcome become strings"),
-        ({1: Decimal(2)}, dict[int, Decimal], {1: Decimal(2)}, ""),
-        ({"a": (1, "b"), "c": Reply(text="d")}, Any, {"a": [1, "b"], "c": {"text": "d"}}, ""),
+        (Decimal("1.10"), "a value of type Decimal"),
+        ({"a": [(date(2030, 1, 2),)]}, "a value of type date"),
+        ([{1: "a"}], "a key of type int"),
+        ({"c": Reply(text="d")}, "a value of type Reply"),
     ],
 )
-async def test_a_value_that_becomes_a_string_warns_once(
-    app, caplog, value, returns, result, warning
-):
-    async def body(ctx):
-        for key in "ab":
-            assert await ctx.step(paid(app, value, returns), key=key) == result
+async def test_a_value_that_would_not_come_back_equal_needs_an_annotation(app, value, problem):
+    await app.deploy(step, paid(app, value), [])
+    with pytest.raises(TaskFailedError, match=f"ReplayError: .*{problem}"):
+        await app.result()
 
-    await app.deploy(body)
+
+@pytest.mark.parametrize(
+    ("value", "returns", "result"),
+    [
+        ({1: Decimal(2)}, dict[int, Decimal], {1: Decimal(2)}),
+        ({"a": (1, "b")}, Any, {"a": [1, "b"]}),
+    ],
+)
+async def test_the_first_execution_gets_the_value_that_a_replay_gets(app, value, returns, result):
+    seen = []
+    await app.deploy(twice, paid(app, value, returns), seen)
     await app.result()
-    warnings = [one for one in caplog.messages if "'ask' has no return annotation" in one]
-    assert len(warnings) == bool(warning)
-    assert all(warning in one and "Annotate its return type" in one for one in warnings)
+    assert seen == [result] * 2

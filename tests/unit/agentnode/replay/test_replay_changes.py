@@ -260,7 +260,7 @@ async def test_other_content_for_an_approval_needs_an_operator(app, how, result)
     await app.deploy(body, "Hi")
     await app.task.decide("letter")
     await app.cluster.advance(1)
-    assert "'approve letter' in body has other content" in await app.parked()
+    assert "'approve letter' has another value for content" in await app.parked()
     await app.resolve(**{how: True})
     if how == "rerun":
         assert (await app.task.status()).name == "SUSPENDED"

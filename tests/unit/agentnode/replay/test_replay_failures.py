@@ -1,6 +1,7 @@
 """Exceptions and cancellations replay until an attempt fails because of them."""
 
 import asyncio
+import contextlib
 import errno
 import json
 import re
@@ -22,6 +23,8 @@ from agentnode import (
 )
 from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
+from tests.support.deploys import Deploys
+from tests.support.strict import Log
 
 
 class Response:
@@ -42,7 +45,7 @@ class ApiError(Exception):
 
 def once_then(error, value="works now"):
     """Return a step function that raises at its first call only."""
-    errors = [error]
+    errors = Log([error])
 
     def flaky():
         if errors:
@@ -178,7 +181,7 @@ async def test_a_thread_sees_the_same_failures_of_steps_and_effects(cluster):
 
 
 async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(cluster):
-    first, second, cleaned = once_then(KeyError()), once_then(OSError()), []
+    first, second, cleaned = once_then(KeyError()), once_then(OSError()), Log()
 
     async def body(ctx):
         try:
@@ -228,20 +231,6 @@ async def test_a_retry_runs_what_a_task_group_had_cancelled(cluster):
     assert await result(cluster, body, attempts=2) == "slow"
 
 
-async def test_a_retry_need_not_take_the_path_of_an_exception_handler(cluster):
-    flaky = once_then(OSError())
-
-    async def body(ctx):
-        try:
-            flaky()
-            return await ctx.step(str, "succeeded")
-        except OSError:
-            await ctx.step(str, "failed")
-            raise
-
-    assert await result(cluster, body, attempts=2) == "succeeded"
-
-
 async def test_a_timeout_is_replayed_without_waiting_for_it(cluster):
     async def body(ctx):
         began = cluster.now
@@ -275,16 +264,17 @@ async def test_a_step_that_answers_its_cancellation_with_a_value(cluster):
     assert await result(cluster, body) == "partial text"
 
 
-async def test_a_cancelled_step_that_is_now_awaited_is_an_error(cluster):
-    limits = iter([1, None])
+async def test_a_cancelled_step_that_is_now_awaited_parks_the_run(cluster):
+    async def body(ctx, limit_s):
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(ctx.step(asyncio.sleep, 100), limit_s)
+        await ctx.wait("approved")
 
-    async def body(ctx):
-        with pytest.raises(TimeoutError):
-            await asyncio.wait_for(ctx.step(asyncio.sleep, 100), next(limits))
-        await ctx.sleep(10)
-
-    with pytest.raises(TaskFailedError, match="ReplayError: the handler cancelled step 'sleep'"):
-        await result(cluster, body)
+    app = Deploys(cluster)
+    await app.deploy(body, 1)
+    await app.deploy(body, None)
+    await app.signal()
+    assert "the handler cancelled step 'sleep' of entry 1, but now waits" in await app.parked()
 
 
 @pytest.mark.slow

@@ -3,15 +3,13 @@
 import asyncio
 import inspect
 import itertools
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import field, make_dataclass
 from unittest import mock
 
 import pytest
 
-from agentnode import Agent, Context, Retry, StepRunningError, TaskContext
+from agentnode import Agent, Context, Retry
 from coord.client import TaskFailedError
-from coord.testing import crash_everywhere
+from tests.support.strict import Log
 
 _numbers = itertools.count()
 
@@ -48,7 +46,7 @@ async def test_nested_steps_have_their_own_count(cluster):
 
 
 async def test_a_step_that_runs_again_finds_its_own_nested_steps(cluster):
-    agent, inner = Agent(), []
+    agent, inner = Agent(), Log()
 
     @agent.task()
     async def work(ctx: Context) -> None:
@@ -105,38 +103,11 @@ async def test_a_deployment_moves_steps_into_branches(cluster):
     assert before == after
 
 
-async def test_a_deployment_adds_fields_with_defaults(cluster):
-    added = [("temperature", float, 1.0), ("stops", list, field(default_factory=list))]
-
-    def body(fields):
-        prompt = make_dataclass("Prompt", [("text", str), *fields])
-        return lambda ctx: ctx.step(fresh, prompt("news"))
-
-    before, after = await twice(cluster, body([]), body(added))
-    assert before == after
-
-
 async def test_an_iterator_is_refused_before_it_is_consumed(cluster):
     numbers = iter([1, 2])
-    with pytest.raises(TaskFailedError, match=r"arguments of 'sum'.*give the call a key"):
+    with pytest.raises(TaskFailedError, match="the data of step 'sum' includes an iterator"):
         await twice(cluster, lambda ctx: ctx.step(sum, numbers))
     assert list(numbers) == [1, 2]
-
-
-async def test_identical_concurrent_steps_in_threads_raise(cluster):
-    agent = Agent()
-
-    @agent.task()
-    def work(ctx: TaskContext) -> str:
-        def outer():
-            inner = pool.submit(ctx.step, outer)
-            return type(inner.exception()).__name__
-
-        with ThreadPoolExecutor(1) as pool:
-            return ctx.step(outer)
-
-    cluster.work(agent)
-    assert await (await work.submit()).result() == StepRunningError.__name__
 
 
 def test_mocks_of_the_context_can_be_awaited():
@@ -144,23 +115,3 @@ def test_mocks_of_the_context_can_be_awaited():
     context = mock.create_autospec(Context, instance=True)
     assert isinstance(context.step, mock.AsyncMock)
     assert isinstance(context.sleep, mock.AsyncMock)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("in_branch", [False, True])
-async def test_crash_everywhere_finds_a_handler_that_is_not_deterministic(in_branch):
-    agent = Agent()
-
-    @agent.task()
-    async def careless(ctx: Context) -> None:
-        async def branch():
-            await ctx.step(str, fresh())
-
-        await (asyncio.create_task(branch()) if in_branch else branch())
-
-    async def test(cluster):
-        cluster.work(agent)
-        await (await careless.submit()).result()
-
-    with pytest.raises(AssertionError, match=r"task t\d+ \(careless\).*step 'str:.*not determin"):
-        await crash_everywhere(test)

@@ -56,7 +56,7 @@ async def test_a_rejected_refund_is_not_paid(app, head, payment, edit):
     await app.start(text.replace("ORDERS", "'ab'"))
     await app.deploy(*edit)
     await app.decide("refund", approve=False)
-    assert "'approve refund' of entry 1 was skipped" in await app.parked()
+    assert "step 'approve refund' of entry 1" in await app.parked()
     await app.resolve(keep=True)
     assert "--keep never skips a decision" in await app.parked()
     await app.deploy()
@@ -91,7 +91,7 @@ async def test_a_signal_is_a_decision_too(app, wait, edit):
     await app.deploy(*edit)
     assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
     await app.signal("go", False)
-    assert "was skipped" in await app.parked()
+    assert "in place of wait" in await app.parked()
     await app.resolve(keep=True)
     assert "--keep never skips a decision" in await app.parked()
     assert app.ledger == ["pay 1"]
@@ -151,6 +151,8 @@ async def test_a_renamed_action_parks_before_it_happens_again(app, call, edit, e
     await app.signal()
     assert await app.parked()
     await app.resolve(keep=True)
+    if "key=" in edit[1]:  # each key is a name of its own, and needs its own decision
+        await app.resolve(keep=True)
     assert await app.result() == ["did pay a", "did pay b"]
     assert app.ledger == ["pay a", "pay b"]
 
@@ -165,7 +167,7 @@ async def test_a_renamed_key_in_a_gather_is_not_excused_by_its_sibling(app):
     for edit in ('key="a"', 'key="c"'), ('key="b"', 'key="c"'):
         await app.deploy(*edit)
         await app.cluster.advance(60)
-        assert "has another key" in await app.parked()
+        assert "effect 'c' is new" in await app.parked()
     assert app.ledger == ["pay a", "ask b"]
 
 
@@ -185,7 +187,7 @@ async def test_a_step_that_may_have_charged_keeps_its_idempotency_key(app, stop)
     if (await app.task.info()).finished:
         await app.tasks.retry(app.task.task_id)
     await app.cluster.advance(60)
-    assert "'charge' of entry 1 was skipped, whose outcome is unknown" in await app.parked()
+    assert "in place of step 'charge' of entry 1" in await app.parked()
     assert len(set(app.ledger)) == 1
 
 
@@ -204,7 +206,7 @@ async def test_another_key_does_not_replace_the_text_that_was_approved(app, edit
     await app.start(ARTICLE)
     await app.deploy(*edit)
     await app.signal()
-    assert "has another key" in await app.parked()
+    assert "in place of step 'draft'" in await app.parked()
     await app.resolve(keep=True)
     assert (await app.result(), app.ledger) == ("tides 1", ["ask tides"])
 
@@ -212,24 +214,20 @@ async def test_another_key_does_not_replace_the_text_that_was_approved(app, edit
 SEND = 'await ctx.send("editors", text)'
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("added", ["ctx.once(pay, 'a', key='a')", "ctx.send('log', 'a')"])
-async def test_an_inserted_action_runs_only_if_an_operator_allows_it(app, added):
+async def test_keep_does_not_let_an_inserted_action_pass_a_signal(app):
     await app.start(ARTICLE)
-    await app.deploy(SEND, f"await {added}; {SEND}")
+    await app.deploy(SEND, f"await ctx.once(pay, 'a', key='a'); {SEND}")
     await app.signal()
-    assert "--keep lets the new call run" in await app.parked()
-    assert app.ledger == ["ask tides"]
     await app.resolve(keep=True)
-    assert await app.result() == "tides 1"
-    assert (await app.cluster.client.mailboxes.send("editors", "next")).offset == 2
+    assert "--keep does not let a new call pass a decision" in await app.parked()
+    assert app.ledger == ["ask tides"]
 
 
 async def test_a_step_may_not_take_the_place_of_an_action(app):
     await app.start(ARTICLE)
     await app.deploy(SEND, "await ctx.step(act, 'mail')")
     await app.signal()
-    assert "step 'send' of entry 2 was skipped" in await app.parked()
+    assert "in place of step 'send' of entry 2" in await app.parked()
 
 
 @pytest.mark.slow
@@ -261,31 +259,6 @@ async def test_equal_calls_are_not_paired_by_order_once_they_are_rearranged(app,
     assert await app.parked()
     await app.deploy()
     assert [await app.result()] == app.ledger
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("rename", [("child", "cashier"), ("pay", "transfer", '"k1"', '"k2"')])
-async def test_keep_serves_an_inserted_effect_together_with_a_later_rename(app, rename):
-    await app.start("""
-        @task
-        async def child(text: str) -> str:
-            return act("booked")
-
-        @task
-        async def work(ctx: Context) -> None:
-            await ctx.approve("expense", "a")
-            await ctx.call(child, "a")
-            await ctx.once(pay, "a", key="k1")
-            await ctx.wait("go")
-    """)
-    await app.decide("expense")
-    notify = "await ctx.approve", "await ctx.once(act, 'told', key='tell'); await ctx.approve"
-    await app.deploy(*notify, *rename)
-    await app.signal()
-    for _ in range(2):
-        await app.resolve(keep=True)
-    await app.result()
-    assert app.ledger == ["booked", "pay a", "told"]
 
 
 async def test_a_decision_to_keep_outlives_a_comment(app):

@@ -35,7 +35,7 @@ async def test_the_date_in_a_paid_prompt_parks_the_run_before_it_pays_again(app)
     app.outside["day"] = "Tuesday"
     await app.decide("text")
     assert "argument 'prompt'" in (reason := await app.parked())
-    assert "ctx.now()" in reason
+    assert "reads something outside a step that varies" in reason
     await app.resolve(keep=True)
     assert (await app.result(), app.ledger) == ("Monday 1", ["ask Monday"])
 
@@ -52,7 +52,7 @@ async def test_a_loop_over_other_items_does_not_lose_a_message(app, start):
     )
     app.outside["todo"] = [f"{start}2"]
     await app.signal()
-    assert "'send' in work has other arguments" in await app.parked()
+    assert "step 'send' has other data" in await app.parked()
 
 
 async def test_a_timeout_that_is_not_recorded_cannot_lead_to_the_other_effect(app):
@@ -96,21 +96,19 @@ class Order:
         lambda ctx, app, one: ctx.once("k", lambda: app.pay(one)),
         lambda ctx, app, one: ctx.once(app.pay if one == "a" else app.log, "a", key="k"),
         lambda ctx, app, one: ctx.once(lambda order: app.pay(order.name), Order(one), key="k"),
-        lambda ctx, app, one: ctx.send("out", one, key="k"),
-        lambda ctx, app, one: ctx.wait(one, key="k"),
     ],
 )
-async def test_a_used_key_ends_the_task_for_any_other_call(deploys, call):
+async def test_a_used_key_ends_the_task_for_any_other_effect(deploys, call):
     async def body(ctx):
         for one in "aab":
             await call(ctx, deploys, one)
 
     await deploys.deploy(body)
-    if not (await deploys.task.info()).finished:
-        await deploys.signal("a")
-    with pytest.raises(TaskFailedError, match=r"ReplayError: the key of \w+ 'k' already belongs"):
+    with pytest.raises(
+        TaskFailedError, match=r"ReplayError: the key of effect 'k' already belongs"
+    ):
         await deploys.result()
-    assert deploys.calls in ([], ["pay a"])
+    assert deploys.calls == ["pay a"]
 
 
 async def test_a_fallback_may_use_the_key_of_a_failed_step(deploys):

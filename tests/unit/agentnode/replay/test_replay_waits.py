@@ -9,6 +9,7 @@ import pytest
 from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
 from coord.client import TaskFailedError, TaskState
 from coord.testing import crash_everywhere
+from tests.support.strict import Log
 
 
 async def started(cluster, body, **options):
@@ -191,9 +192,9 @@ async def test_durations_up_to_a_point_in_time(cluster):
     due = cluster.now + timedelta(hours=1)
 
     async def body(ctx):
-        await ctx.sleep(due - cluster.now)
+        await ctx.sleep(due - await ctx.now())
         with pytest.raises(WaitTimeoutError):
-            await ctx.wait("paid", timeout_ms=due - cluster.now - timedelta(seconds=1))
+            await ctx.wait("paid", timeout_ms=due - await ctx.now() - timedelta(seconds=1))
         await ctx.sleep(0)
         await ctx.sleep(2_000)
 
@@ -202,7 +203,7 @@ async def test_durations_up_to_a_point_in_time(cluster):
 
 
 async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
-    agent, ran = Agent(), []
+    agent, ran = Agent(), Log()
 
     @agent.task(retry=Retry(1))
     def work(ctx: TaskContext) -> list[str]:

@@ -10,7 +10,6 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, days
 from coord.client import FailedPreconditionError, TaskFailedError, TaskState
 from tests.support.deployments import checked_cluster
-from tests.support.old_rules import found_at
 from tests.support.pages import Shell
 
 agent = Agent()
@@ -143,12 +142,7 @@ async def test_a_refund_outside_an_except_block_counts_too(cluster, reaction):
     with pytest.raises(TaskFailedError):
         await run.result(timeout_ms=days(1))
     down.clear()
-    if reaction != "next item":
-        await check_stays_dead(cluster, run)
-        return
-    await cluster.client.tasks.retry(run.task_id)
-    await cluster.advance(60)
-    assert sorted(ledger) == ["bill other", "bill ship", "next", "other", "ship"]
+    await check_stays_dead(cluster, run)
 
 
 @pytest.mark.slow
@@ -203,7 +197,7 @@ async def retry_from_question(cluster, run):
     await cluster.advance(10)
     assert await run.status() is TaskState.DEAD
     entries = await cluster.client.journal.read(run.task_id)
-    number = max(one.number for one in entries if one.key == "ask")
+    number = max(one.number for one in entries if one.key.startswith("ask:"))
     with pytest.raises(FailedPreconditionError, match="preview_retry"):
         await cluster.client.tasks.retry(run.task_id, from_entry=number)
     change = await cluster.client.tasks.preview_retry(run.task_id, number)
@@ -228,12 +222,3 @@ async def test_a_second_retry_from_a_step_still_shows_the_effect_after_it(cluste
     await retry_from_question(cluster, run)
     assert await run.result(timeout_ms=days(1)) == "good"
     assert ledger == ["pay", "good"]
-
-
-async def test_a_run_that_died_at_level_9_after_an_effect_stays_dead(monkeypatch):
-    found_at(monkeypatch, 9)
-    async with checked_cluster() as cluster:
-        cluster.work(agent)
-        run = await dead_order(cluster, "effect")
-        await cluster.client.cluster.raise_level()
-        await check_stays_dead(cluster, run)

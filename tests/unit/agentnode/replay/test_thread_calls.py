@@ -9,10 +9,11 @@ import pytest
 from agentnode import Agent, Context
 from coord.client import TaskFailedError
 from coord.testing import LocalCluster
+from tests.support.strict import Log
 
 
 async def test_an_effect_that_a_thread_never_awaits_fails_the_task() -> None:
-    agent, paid = Agent(), []
+    agent, paid = Agent(), Log()
 
     async def pay(how: str) -> None:
         paid.append(how)

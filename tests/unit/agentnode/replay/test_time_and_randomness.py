@@ -14,6 +14,8 @@ import pytest
 from agentnode import Agent, Context, Retry, TaskContext, days
 from tests.support.deployments import checked_cluster
 from tests.support.deploys import Deploys
+from tests.support.handler_threads import clock_held
+from tests.support.strict import Log
 
 
 @pytest.fixture
@@ -82,7 +84,7 @@ async def test_an_edit_of_the_handler_keeps_the_values(app):
 
 
 async def test_a_step_that_runs_again_gets_the_same_values(cluster):
-    agent, seen = Agent(), []
+    agent, seen = Agent(), Log()
 
     @agent.task(retry=Retry(2))
     async def job(ctx: Context) -> None:
@@ -119,30 +121,19 @@ async def test_branches_get_their_own_values_in_any_order(app):
     assert len(set(seen[0])) == 5
 
 
-class Order:
-    """An argument that is not plain data."""
-
-    def __init__(self, number):
-        self.number = number
-
-
-@pytest.mark.parametrize("item_of", [int, lambda number: {"id": number}, Order])
-async def test_threads_get_their_own_values_in_any_order(app, item_of):
+async def test_the_jobs_of_a_pool_get_their_values_again(app):
     seen = []
 
     def body(ctx):
-        def work(item):
-            return draw_blocking(ctx)
-
-        numbers = [2, 1, 0] if seen else [0, 1, 2]
-        with ThreadPoolExecutor(1) as pool:
-            seen.append(dict(zip(numbers, pool.map(work, map(item_of, numbers)), strict=True)))
+        with clock_held(app.cluster), ThreadPoolExecutor(1) as pool:
+            seen.append(list(pool.map(draw_blocking, [ctx] * 3)))
         ctx.wait("approved")
 
     await app.deploy(body)
     await app.signal()
     await app.result()
     assert seen[0] == seen[1]
+    assert len(set(seen[0])) == 3
 
 
 async def test_threads_may_make_equal_calls_concurrently(app):
