@@ -220,7 +220,7 @@ async def _from_history(client: Client, task_id: str, turns_back: int = 0) -> Re
 
 def _place_of(run: history_pb2.GetRunResponse) -> WorkflowPart:
     """Split the input of a workflow's task into its arguments again."""
-    place = WorkflowPart(workflow_id=run.run.workflow_id, node=run.run.node, items_wanted=True)
+    place = WorkflowPart(workflow_id=run.run.workflow_id, node=run.run.node)
     names = list(run.argument_names)
     place.is_value = names == [""]
     if names and not place.is_value:
