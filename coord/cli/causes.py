@@ -156,7 +156,8 @@ def _in_order(commands: Sequence[str]) -> str:
 def _advice(failure: Failure) -> str:
     top, retry, fix = failure.top, _in_order(failure.commands), _in_order(failure.fix_commands)
     if not retry and not top.workflow_id:
-        return f"a retry of {id_of(top)} would be refused now, but you can submit a new task"
+        why = "would only replay that failure" if failure.acted_on else "would be refused now"
+        return f"a retry of {id_of(top)} {why}, but you can submit a new task"
     if not retry:  # whether it can run again depends on its workflow
         return f"{cited('coord workflow explain', top.workflow_id)} shows how to continue"
     if failure.has_unknown_effect:

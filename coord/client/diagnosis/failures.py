@@ -53,7 +53,7 @@ class Failure(NamedTuple):
     that has failed with it. `call` is the step or effect that raised the error, if any. `outcome`
     is the recorded outcome that a plain retry would fail on again, and `rerun` previews the retry
     that discards it. Retrying the runs in `retried`, usually only one, recovers `top`. There are
-    none if the cluster would refuse that. `acted_on` are those whose parents have answered their
+    none if no retry can do that. `acted_on` are those whose parents have answered their
     failures with an action or decision. `locked_out` are the tasks that ended inside `ctx.lock`
     and whose lock has had another holder since, or whose `outcome` is from a block that they have
     left. `fix_commands` replace `commands` once a fix is deployed: they discard no successful
@@ -247,7 +247,8 @@ async def failed_parent_notice(client: Client, task_id: str) -> str:
         return ""
     failure = Failure((task,), upward[-1], retried=tuple(retried), acted_on=acted_on)
     commands = ", and then ".join(f"`{one}`" for one in failure.commands)
-    remedy = f"To continue it, run {commands}" if commands else "Its workflow cannot be resumed"
+    obstacle = "A retry cannot continue it" if acted_on else "Its workflow cannot be resumed"
+    remedy = f"To continue it, run {commands}" if commands else obstacle
     sentences = [f"Parent task {id_of(parent)} stays {parent.state}", remedy, failure.warning]
     return " ".join(f"{one}." for one in sentences if one)
 
@@ -341,8 +342,12 @@ async def _acted_on(client: Client, upward: Sequence[AnyRun]) -> tuple[AnyRun, .
         if isinstance(parent, Task):
             with suppress(NotFoundError):  # it was purged meanwhile
                 ids = await children_acted_on(client, parent, await _journal(client, parent))
-                found += [child] if id_of(child) in ids else []
+                found += [child] if id_of(child) in ids or _has_final_failure(parent) else []
     return tuple(found)
+
+
+def _has_final_failure(run: AnyRun) -> bool:
+    return isinstance(run, Task) and error_texts.is_final_failure(run.last_error, run.task_id)
 
 
 async def _explanations(
@@ -362,6 +367,8 @@ async def _runs_to_retry(
     """Return which of a failed run and its ancestors must be retried, the innermost first."""
     top = upward[-1]
     if is_node(top):  # its workflow has continued without it
+        return []
+    if any(map(_has_final_failure, upward[1:])):  # that parent would replay its child's failure
         return []
     if isinstance(top, Workflow) and top.finished:
         why = await client.workflows.explain(top.workflow_id)

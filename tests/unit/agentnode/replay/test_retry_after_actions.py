@@ -146,15 +146,17 @@ async def test_a_refund_outside_an_except_block_counts_too(cluster, reaction):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("reaction", "count"), [("effect", 2), ("step", 1)])
-async def test_the_explanation_warns_and_names_commands_that_work(cluster, reaction, count):
+@pytest.mark.parametrize("reaction", ["effect", "step"])
+async def test_the_explanation_warns_and_names_no_retry_that_cannot_work(cluster, capsys, reaction):
     run, shell = await dead_order(cluster, reaction), Shell(cluster.client.endpoints)
     report = json.loads(await shell.run(f"coord task explain {run.task_id} -o json"))
-    commands = report["first_failure"]["commands"]
-    assert (len(commands), "has acted on the failure" in report["advice"]) == (count, count > 1)
-    for command in commands:
-        await shell.run(command)
-    assert await run.result(timeout_ms=days(1)) == "ship"
+    assert report["first_failure"]["commands"] == []
+    assert "has acted on the failure" in report["advice"]
+    assert "would only replay that failure, but you can submit a new task" in report["advice"]
+
+    (child,) = (await run.info()).relatives.children
+    await shell.run(f"coord task retry {child.id}")
+    assert "stays dead. A retry cannot continue it" in capsys.readouterr().err
 
 
 @task
