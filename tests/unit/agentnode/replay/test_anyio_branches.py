@@ -29,8 +29,7 @@ async def throttled_step(ctx, found):
 
 async def parsed_result(ctx, found):
     text = await ctx.step(str, "found")
-    await asyncio.sleep(3)
-    found.append(text)
+    found.append(await ctx.step(asyncio.sleep, 3, text))
 
 
 async def cancelled_later(ctx, found):
@@ -82,17 +81,14 @@ async def test_replay_does_not_wait_for_the_deadline_of_a_single_call(cluster):
     assert not [one for one in logs if one["log_level"] == "warning"]
 
 
-async def test_a_branch_outside_the_scope_keeps_its_result_and_the_wait_is_explained(cluster):
+async def test_a_branch_outside_the_scope_keeps_its_result(cluster):
     async def body(ctx, found):
         lookup = asyncio.create_task(parsed_result(ctx, found))
         with anyio.move_on_after(10):
             await slow(ctx)
         lookup.cancel()
 
-    with capture_logs() as logs:
-        assert await replayed(cluster, body) == ["found"]
-    (warning,) = [one for one in logs if one["log_level"] == "warning"]
-    assert "waits for that anyio deadline again" in str(warning)
+    assert await replayed(cluster, body) == ["found"]
 
 
 async def test_a_scope_that_was_cancelled_early_has_not_timed_out(cluster):

@@ -375,9 +375,11 @@ async def test_a_clients_update_refuses_to_drop_a_field(board):
 
 
 def maker(run, kind):
+    run.kind = kind  # a class that the step captured would be a part of its identity
+
     def make() -> kind:
         run.calls.append("make")
-        return kind(credit=5, balance=5)
+        return run.kind(credit=5, balance=5)
 
     return make
 
@@ -511,7 +513,7 @@ async def test_an_operator_drops_the_field_of_an_outcome(cluster):
     assert (await run.result(), run.calls) == (0, ["make"])
 
 
-async def test_a_field_of_an_outcome_may_be_removed(cluster):
+async def test_removing_a_field_of_an_outcome_needs_an_operator(cluster):
     class Both(Renamed):
         credit: int = 0
 
@@ -519,6 +521,8 @@ async def test_a_field_of_an_outcome_may_be_removed(cluster):
     await run.release(step, Both)
     await run.release(step, Renamed)
     await run.signal()
+    assert "would drop the field 'credit'" in await run.parked()
+    await run.resolve(keep=True)
     assert await run.result() == 5
 
 
@@ -551,7 +555,7 @@ async def test_rerun_repeats_a_step_whose_outcome_cannot_be_read(cluster):
     await run.release(step, Required)
     await run.signal()
     await run.resolve(keep=True)
-    assert "--rerun discards it" in await run.parked()
+    assert "cannot read a recorded outcome" in await run.parked()
     await run.resolve(rerun=True)
     await run.signal()
     assert (await run.result(), run.calls) == (5, ["make", "make"])

@@ -85,6 +85,10 @@ async def broken(ctx: Context, name: str) -> str:
     raise KeyError(name)
 
 
+async def mistaken(ctx: Context, name: str) -> str:
+    return await ctx.step(write, iter(name))
+
+
 def blocking(ctx: TaskContext, name: str) -> str:
     ctx.step(write, "brief")
     return ctx.wait("sent")
@@ -114,7 +118,8 @@ def blocking_renamed(ctx: TaskContext, name: str) -> str:
         (signature, "parked", "parked", "the payload is not valid"),
         (renamed, "parked", "parked", "in place of step 'write' of entry 1"),
         (blocking_renamed, "parked", "parked", "in place of step 'write' of entry 1"),
-        (broken, "failed", "dead", "raises KeyError: 'Ada'"),
+        (broken, "parked", "parked", "raises KeyError: 'Ada'"),
+        (mistaken, "failed", "dead", "raises ReplayError"),
     ],
 )
 async def test_the_verdict_is_what_the_deploy_does(cluster, edit, verdict, real, shown):

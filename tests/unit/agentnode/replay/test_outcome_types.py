@@ -70,7 +70,7 @@ CITED = Cited(text="a", source=b"\xff")
 MISMATCHES = [
     ("eos", Literal["stop"], Literal["stop", "eos"]),
     (CITED, Reply, Cited),
-    (CITED, Any, Cited),
+    (Cited(text="a", source=b"page"), Any, Cited),
     (date(2030, 1, 2), str | date, date),
     ({"a": 1}, Reply, Any),
 ]
@@ -101,6 +101,12 @@ async def test_a_retry_runs_a_step_with_a_wrong_value_again(app, body):
     await app.tasks.retry(app.task.task_id)
     await app.result()
     assert seen == [Reply(text="a")]
+
+
+async def test_an_outcome_without_a_json_form_needs_an_annotation(app):
+    await app.deploy(step, paid(app, CITED), [])
+    with pytest.raises(TaskFailedError, match=r"'source' has no JSON form.*in the annotation"):
+        await app.result()
 
 
 async def test_an_iterator_that_does_not_match_is_recorded_whole(app):

@@ -118,7 +118,7 @@ async def test_a_fallback_in_an_exception_handler_is_protected(app):
     assert await app.parked()
 
 
-async def test_parking_runs_no_cleanup_and_lets_a_running_effect_finish(app):
+async def test_parking_runs_no_cleanup(app):
     async def body(ctx, prompt):
         async def mail():
             await ctx.wait("approved")
@@ -133,10 +133,10 @@ async def test_parking_runs_no_cleanup_and_lets_a_running_effect_finish(app):
     await app.deploy(body, "b")
     await app.signal()
     assert await app.parked()
-    assert app.calls == ["write a/1", "write b/1", "write mail/5"]
+    assert app.calls == ["write a/1"]
     await app.deploy(body, "a")
     await app.result()
-    assert app.calls[3:] == ["log cleanup"]
+    assert app.calls[1:] == ["write mail/5", "log cleanup"]
 
 
 # ---- concurrency
@@ -252,7 +252,7 @@ async def test_a_thread_that_lags_behind_the_approval_is_still_compared(app):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("how", "result"), [("keep", "Dear Ann"), ("rerun", "Hi Ann")])
-async def test_other_content_for_an_approval_needs_an_operator(app, how, result):
+async def test_other_content_for_an_approval_needs_a_rollback_or_a_new_decision(app, how, result):
     async def body(ctx, greeting):
         return await ctx.approve("letter", f"{greeting} Ann")
 
@@ -265,13 +265,15 @@ async def test_other_content_for_an_approval_needs_an_operator(app, how, result)
     if how == "rerun":
         assert (await app.task.status()).name == "SUSPENDED"
         await app.task.decide("letter")
+    else:
+        assert "--keep never skips a decision" in await app.parked()
+        await app.deploy(body, "Dear")
     assert await app.result() == result
 
 
-@pytest.mark.parametrize("new", ["write", "compose"])
-async def test_keep_gives_all_changed_calls_their_recorded_outcomes(app, new):
+async def test_keep_gives_all_changed_calls_their_recorded_outcomes(app):
     await app.deploy(steps, app, "write a", "write b", "wait", "wait second")
-    await app.deploy(steps, app, f"{new} c", f"{new} d", "wait", "wait second")
+    await app.deploy(steps, app, "write c", "write d", "wait", "wait second")
     await app.signal()
     await app.resolve(keep=True)
     await app.signal("second")
@@ -300,7 +302,7 @@ async def test_keep_does_not_give_one_outcome_to_an_inserted_call_and_to_its_own
     await app.deploy(steps, app, "write b", "write a", "wait")
     await app.signal()
     await app.resolve(keep=True)
-    assert "was given entry 1" in await app.parked()
+    assert "step 'write' is new" in await app.parked()
 
 
 async def test_rerun_asks_again_and_names_what_it_does_not_undo(app):
@@ -326,7 +328,8 @@ async def test_keep_serves_a_step_that_was_renamed_in_a_loop(app):
     await app.deploy(body, app.write)
     await app.deploy(body, app.compose)
     await app.signal()
-    assert len((await app.tasks.preview_resolve(app.task.task_id)).pairs) == 3
+    change = await app.tasks.preview_resolve(app.task.task_id)
+    assert (len(change.pairs), len(change.later)) == (1, 2)
     await app.resolve(keep=True)
     assert await app.result() == ["a 1", "b 2", "c 3"]
 

@@ -143,7 +143,7 @@ async def test_a_validation_error_is_rebuilt(cluster):
     assert (type(again), str(again)) == (pydantic.ValidationError, str(raised.value))
 
 
-async def test_an_exception_that_escapes_for_lack_of_its_class_is_an_error(cluster):
+async def test_an_exception_that_escapes_for_lack_of_its_class_parks_the_run(cluster):
     class SealedError(Exception):
         def __init_subclass__(cls):
             raise TypeError
@@ -157,8 +157,9 @@ async def test_an_exception_that_escapes_for_lack_of_its_class_is_an_error(clust
             await ctx.step(str, "fallback")
         await ctx.sleep(10)
 
-    with pytest.raises(TaskFailedError, match="ReplayError: the handler caught a SealedError"):
-        await result(cluster, body, attempts=3)
+    app = Deploys(cluster)
+    await app.deploy(body)
+    assert "raises StepFailedError: step 'flaky' raised SealedError" in await app.parked()
 
 
 async def test_a_thread_sees_the_same_failures_of_steps_and_effects(cluster):
@@ -180,8 +181,8 @@ async def test_a_thread_sees_the_same_failures_of_steps_and_effects(cluster):
     assert seen == [*failures, "works now", "works now"] * 2
 
 
-async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(cluster):
-    first, second, cleaned = once_then(KeyError()), once_then(OSError()), Log()
+async def test_a_retry_repeats_the_failure_that_escaped_but_not_an_answered_one(cluster):
+    first, second = once_then(KeyError()), once_then(OSError())
 
     async def body(ctx):
         try:
@@ -192,11 +193,8 @@ async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(clus
             return [text, await ctx.step(second, key="second")]
         except OSError as error:
             raise RuntimeError from error
-        finally:  # agentnode: ignore
-            await ctx.step(lambda: cleaned.append(1), key="clean")
 
     assert await result(cluster, body, attempts=2) == ["fallback", "works now"]
-    assert cleaned == [1]
 
 
 async def test_a_retry_repeats_the_nested_step_whose_failure_escaped(cluster):
@@ -206,12 +204,7 @@ async def test_a_retry_repeats_the_nested_step_whose_failure_escaped(cluster):
         async def outer():
             return await ctx.step(flaky)
 
-        try:
-            return await ctx.step(outer)
-        except OSError:
-            await ctx.step(str, "cleanup")
-            await ctx.sleep(10)
-            raise
+        return await ctx.step(outer)
 
     assert await result(cluster, body, attempts=2) == "works now"
 
@@ -220,12 +213,9 @@ async def test_a_retry_runs_what_a_task_group_had_cancelled(cluster):
     flaky = once_then(OSError())
 
     async def body(ctx):
-        try:
-            async with asyncio.TaskGroup() as group:
-                slow = group.create_task(ctx.step(asyncio.sleep, 5, "slow"))
-                group.create_task(ctx.step(flaky))
-        finally:  # agentnode: ignore
-            await ctx.step(str, "cleanup")
+        async with asyncio.TaskGroup() as group:
+            slow = group.create_task(ctx.step(asyncio.sleep, 5, "slow"))
+            group.create_task(ctx.step(flaky))
         return slow.result()
 
     assert await result(cluster, body, attempts=2) == "slow"

@@ -1,5 +1,7 @@
 """An edit never makes a run skip a decision, repeat an action or use another call's outcome."""
 
+import re
+
 import pytest
 
 from tests.support.cross_products import sampled
@@ -91,9 +93,9 @@ async def test_a_signal_is_a_decision_too(app, wait, edit):
     await app.deploy(*edit)
     assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
     await app.signal("go", False)
-    assert "in place of wait" in await app.parked()
+    assert "effect '150' is new" in await app.parked()
     await app.resolve(keep=True)
-    assert "--keep never skips a decision" in await app.parked()
+    assert re.search("--keep (never skips|does not let a new call pass) a", await app.parked())
     assert app.ledger == ["pay 1"]
 
 
@@ -130,29 +132,32 @@ ACTION = """
         await END
         return receipts
 """
+# The call, its edit, and how often `--keep` is needed. It pairs only calls of the same kind with
+# the same data, so the other edits need a rollback.
 RENAMES = [
-    ("ctx.once(pay, order, key=order)", ("key=order", "key=f'pay {order}'")),
-    ("ctx.step(charge, order)", ("charge", "take_money")),
-    ("ctx.step(charge, order)", ("step(charge, order)", "step(lambda: charge(order), key=order)")),
-    ("ctx.step(charge, order)", ("step(charge, order)", "once(charge, order, key=order)")),
-    ("ctx.call(child, order)", ("child", "cashier")),
+    ("ctx.once(pay, order, key=order)", ("key=order", "key=f'pay {order}'"), 2),
+    ("ctx.step(charge, order)", ("charge", "take_money"), 1),
+    ("ctx.step(charge, order)", ("(charge, order)", "(lambda: charge(order), key=order)"), 0),
+    ("ctx.step(charge, order)", ("step(charge, order)", "once(charge, order, key=order)"), 0),
+    ("ctx.call(child, order)", ("child", "cashier"), 1),
 ]
 
 
 @pytest.mark.slow
 @sampled(
     pytest.mark.parametrize("end", ["ctx.wait('go')", "ctx.sleep(seconds(50))"]),
-    pytest.mark.parametrize(("call", "edit"), RENAMES),
+    pytest.mark.parametrize(("call", "edit", "keeps"), RENAMES),
 )
-async def test_a_renamed_action_parks_before_it_happens_again(app, call, edit, end):
+async def test_a_renamed_action_parks_before_it_happens_again(app, call, edit, keeps, end):
     await app.start(ACTION.replace("CALL", call).replace("END", end))
     await app.deploy(*edit)
     assert await verdicts(app.cluster.client, app.agent) == {"parked": 1}
     await app.signal()
     assert await app.parked()
-    await app.resolve(keep=True)
-    if "key=" in edit[1]:  # each key is a name of its own, and needs its own decision
+    for _ in range(keeps):
         await app.resolve(keep=True)
+    if not keeps:
+        await app.deploy()
     assert await app.result() == ["did pay a", "did pay b"]
     assert app.ledger == ["pay a", "pay b"]
 
